@@ -28,6 +28,7 @@ export interface ClockRange {
   readonly toMs: number;
 }
 
+/** Returns the range in which the median of the machines' clocks lies. Its ends are offsets, like `offsetMs`. */
 export function medianClockRange(votes: Iterable<ClockVote>): ClockRange {
   const machines = new Map<string, number[]>();
   for (const { machine, offsetMs } of votes) {

@@ -448,7 +448,10 @@ export function isTempError(value: unknown): boolean {
   return isOpError(value) && value.retryable;
 }
 
-/** True if this version knows a code that came from a peer or from disk. A later version may have other codes. */
+/**
+ * True if `text` is an error code that this version knows. A code from a peer or from disk may be unknown, because a
+ * later version may have other codes.
+ */
 export function isErrorCode(text: string): text is ErrorCode {
   return Object.hasOwn(ERROR_CODES, text);
 }

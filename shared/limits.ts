@@ -10,7 +10,7 @@ export const LIMITS = {
   blockEntriesMax: 4096,
   /** Size of the entries in one Replicate message. */
   replicateBytesMax: 1024 * 1024,
-  /** Unacknowledged bytes per follower in state Replicate. */
+  /** Bytes that a leader may have in flight (sent, but unacknowledged) to one follower in the state Replicate. */
   inflightBytesMax: 8 * 1024 * 1024,
   inflightMessagesMax: 256,
   /**
@@ -39,7 +39,7 @@ export const LIMITS = {
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
-  /** Relocation normally waits until no compaction has shrunk the oldest segment for this long. */
+  /** That copying (relocation) normally waits until no compaction has shrunk the oldest segment for this long. */
   logRelocatePatienceMs: 2_000,
   /**
    * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
@@ -54,8 +54,8 @@ export const LIMITS = {
   logSegmentsLive: 10,
   logSegmentsLiveMax: 14,
   /**
-   * With more segments than this, and less than half of their data needed, no replica accepts proposals. This keeps the
-   * log below 1 GiB, or below twice the size of the needed entries.
+   * No replica accepts proposals while the log has more segments than this and less than half of their data is still
+   * needed. This keeps the log below 1 GiB, or below twice the size of the needed entries.
    */
   logSegmentsBusy: 15,
   /**
@@ -80,8 +80,8 @@ export const LIMITS = {
   /** Maximum number of events that are delivered to listeners in one batch, before other work gets to run. */
   eventsPerDelivery: 64,
   /**
-   * Maximum number of quiesced shards that are woken in one turn (one pass of the host over its ready replicas). It
-   * prevents all shards of a dead host from starting elections simultaneously.
+   * Maximum number of quiesced shards (idle shards that send no heartbeats) that are woken in one turn (one pass of the
+   * host over its ready replicas). It prevents all shards of a dead host from starting elections simultaneously.
    */
   restWakesPerTurnMax: 256,
   /** Maximum number of received messages that wait for one replica to process them. */
@@ -100,8 +100,8 @@ export const LIMITS = {
    */
   flowWindowBytes: 8 * 1024 * 1024,
   /**
-   * The built-in state machines save a snapshot when the log written since their last snapshot is as large as their
-   * state, and also at least this large.
+   * The built-in state machines save a snapshot when the log written since their last snapshot has reached both the
+   * size of their state and this minimum.
    */
   snapshotLogBytesMin: 8 * 1024 * 1024,
   snapshotChunkBytes: 256 * 1024,
@@ -165,8 +165,8 @@ export const LIMITS = {
   /** Maximum length of a row's key, and maximum total length of the strings in one indexed value. */
   objectOrderedCharsMax: 512,
   /**
-   * Maximum length of the random seed of an imported timer. The seed of a timer that Drumline 0.3 wrote contains the
-   * timer's name and time.
+   * Maximum length of the random seed of an imported timer. The limit is this high because the seed of a timer that
+   * Drumline 0.3 wrote contains the timer's name and time.
    */
   objectSeedCharsMax: 544,
   /** Maximum number of items in an array that is used as an indexed value. */
@@ -174,7 +174,7 @@ export const LIMITS = {
   /** Collections and indexes of one type of objects. */
   objectCollectionsMax: 64,
   objectIndexesMax: 16,
-  /** Memory for the decoded objects and rows of all shards on disk that run one app on one host. */
+  /** Size of the cache of decoded objects and rows. On each host, the on-disk shards of one app share this memory. */
   objectCacheBytes: 64 * 1024 * 1024,
   /** The size limit of one shard's change log: its default, and the range in which it can be configured. */
   changeLogBytes: 4 * 1024 * 1024,
@@ -228,7 +228,8 @@ export const LIMITS = {
   /** Size of the pieces in which a stored backup is read, and sent to a host. */
   backupPieceBytes: 1024 * 1024,
   /**
-   * A backup download is aborted when its caller has read nothing for this long, because it blocks all other backups.
+   * A backup download is aborted when its caller has read nothing for this long, because an open download blocks all
+   * other backups.
    */
   backupStallMs: 300_000,
   /**
@@ -237,7 +238,9 @@ export const LIMITS = {
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,
-  /** Size of a shard's undelivered messages for one other shard, and of its received messages that wait to run. */
+  /**
+   * Limits two sizes: a shard's undelivered messages for one other shard, and its received messages that wait to run.
+   */
   objectMessagesBytesMax: 64 * 1024 * 1024,
   /**
    * Size of a shard's failed messages. Above it, the objects with the most failed messages accept no further messages.
@@ -289,8 +292,8 @@ export const LIMITS = {
   reportsWaitingMax: 1024,
   eventRingEntriesMax: 1000,
   /**
-   * Number of keys of deleted shards that the masters remember, so that a late retry of a create request creates no new
-   * shard.
+   * A request to create a shard can carry a key that identifies its retries. The masters remember this many keys of
+   * deleted shards, so that a late retry creates no new shard.
    */
   spentKeysMax: 100_000,
   /** Length of ids, names, addresses, and label keys and values in control messages. */
@@ -301,7 +304,7 @@ export const LIMITS = {
   wireListMax: 10_000,
   /** Members of one shard in control messages. */
   wireMembersMax: 1000,
-  /** Requests in one reply to a host. */
+  /** Maximum number of requests that the masters send in one reply to a host's report. */
   requestsPerReplyMax: 10_000,
   registryHostsMax: 10_000,
   registryShardsMax: 1_000_000,

@@ -1,7 +1,7 @@
 /**
  * Tracks the period after a call was rejected because of overload. During this period, further calls are rejected
- * early. The period covers only calls whose timeout is no longer than the timeout of a rejected call. So callers with
- * short timeouts do not cause the rejection of a burst of calls that are willing to wait longer.
+ * early. The period covers only calls whose timeout is no longer than the timeout of a rejected call. For example,
+ * rejecting a call with a timeout of 1 s does not cause the early rejection of calls that are willing to wait for 10 s.
  */
 export class OverloadPeriod {
   readonly #timeouts: number;
@@ -9,7 +9,7 @@ export class OverloadPeriod {
   #timeoutMs = 0;
   #endMs = 0;
 
-  /** After the last rejection, the period lasts for `timeouts` times the timeout of the rejected call. */
+  /** `timeouts` is the length of the period after the last rejection, as a multiple of the rejected call's timeout. */
   constructor(timeouts: number) {
     this.#timeouts = timeouts;
   }

@@ -9,6 +9,7 @@ export interface KeyRange {
 
 const CHUNK_KEYS_MAX = 512;
 
+/** A sorted set of strings that supports range scans. */
 export class SortedKeys {
   readonly #chunks: string[][] = [];
 

@@ -30,7 +30,7 @@ export function getU64(view: DataView, at: number): number {
 
 function joinU64(low: number, high: number, at: number): number {
   if (high > 0x1fffff) throw new MalformedError(`integer at ${at} is above 2^53 - 1`);
-  // Avoids the arithmetic for small values: its result would be a heap number in V8, however small it is.
+  // Skip the arithmetic if `high` is 0, because V8 would allocate its result on the heap, however small it is.
   return high === 0 ? low : high * TWO_32 + low;
 }
 
@@ -48,6 +48,7 @@ export function u64At(bytes: Uint8Array, at: number): number {
   return joinU64(u32At(bytes, at), u32At(bytes, at + 4), at);
 }
 
+/** Writes a little-endian u32. */
 export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value;
   bytes[at + 1] = value >>> 8;
@@ -55,11 +56,13 @@ export function putU32(bytes: Uint8Array, at: number, value: number): void {
   bytes[at + 3] = value >>> 24;
 }
 
+/** Writes a safe unsigned integer as a little-endian u64. */
 export function putU64(bytes: Uint8Array, at: number, value: number): void {
   putU32(bytes, at, value);
   putU32(bytes, at + 4, Math.floor(value / TWO_32));
 }
 
+/** Appends little-endian integers, bytes and strings to a buffer that grows as needed. */
 export class ByteWriter {
   #bytes: Uint8Array;
   #view: DataView;
@@ -152,6 +155,7 @@ export class ByteWriter {
   }
 }
 
+/** Reads, in order, what a ByteWriter wrote. Throws MalformedError if the input is too short or invalid. */
 export class ByteReader {
   readonly #bytes: Uint8Array;
   #offset: number;

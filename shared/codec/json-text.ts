@@ -75,8 +75,8 @@ function countProperties(value: unknown): number {
 }
 
 /**
- * Escapes the characters that `JSON.stringify` leaves although they control a terminal, end a line for some readers, or
- * reverse the writing direction. The JSON keeps its meaning.
+ * Escapes characters that are unsafe to display, but that `JSON.stringify` leaves unescaped: those that control a
+ * terminal, end a line for some readers, or reverse the writing direction. The JSON keeps its meaning.
  */
 export function escapeJson(json: string): string {
   return json.replace(
@@ -217,7 +217,8 @@ function isLossless(written: string, value: number): boolean {
   if (digits === digitsOf(String(value))) return true;
   if (!/[.eE]/.test(written) || digits.length > DIGITS_MAX) return false;
   const printed = (count: number): string => digitsOf(value.toExponential(count - 1));
-  // At an exact tie in the last digit, JavaScript rounds up, whereas C may round down.
+  // At an exact tie in the last digit, JavaScript rounds up, whereas C may round down. The second comparison accepts
+  // the digits that were rounded down.
   return digits === printed(digits.length) || `${digits}5` === printed(DIGITS_MAX);
 }
 

@@ -1,9 +1,9 @@
 /**
  * Message phrases that other versions parse. This is also the only code that parses Drumline's own messages.
  *
- * Clients before 0.4 do not know `reason`, and distinguish errors with the same code by their text, so hosts keep
- * writing these phrases. Answers of commands, errors of tasks, faults of replicas and operations of masters are stored
- * or reported only as text, so they are parsed here.
+ * Clients before 0.4 do not know the field `OpError.reason`, and distinguish errors with the same code by their text,
+ * so hosts keep writing these phrases. Answers of commands, errors of tasks, faults of replicas and operations of
+ * masters are stored or reported only as text, so they are parsed here.
  *
  * Invariant: neither a phrase in this file nor its position in a message ever changes.
  * test/compat/error-phrases.long.test.ts tests them against the released builds. Other code reads `OpError.reason`, and
@@ -25,7 +25,7 @@ export const STABLE_ERROR_PHRASES = {
   deploying: "a rolling deployment is in progress",
   isCommand: (method: string) => `${method} is a command`,
   unknownOperation: 'the type of the object is ""',
-  /** `record` is the type, and perhaps a space and the key in JSON. */
+  /** `record` names an imported record: its object type, optionally followed by a space and its key in JSON. */
   unknownRecordType: (record: string) => `${record}: expected type `,
   /** This phrase comes at the end of the error's detail. */
   late: (ms: number) => `: ${ms} ms late`,
@@ -38,14 +38,17 @@ export const STABLE_ERROR_PHRASES = {
    */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
-  /** Begins the stored reason of the operation that restores a shard. */
+  /** The prefix of the reason that the masters store with an operation that restores a shard. */
   restoreFrom: (source: string) => `restore from ${source} : `,
-  /** Begins the stored failure of a restore operation if its restored keyspace may still exist. */
+  /**
+   * The prefix of the failure text that is stored for a restore operation, if the restored keyspace may still exist.
+   */
   copyGivenUp: "the copy is given up: ",
-  /** Begins the fault that a host reports for a replica whose state machine has failed. */
+  /** The prefix of the fault that a host reports for a replica whose state machine has failed. */
   fenced: "fenced: ",
   /**
-   * Ends the stored error of a task that was stopped. `code` is the hash of the source code of the task's object type.
+   * The suffix of the error that is stored for a task that was stopped. `code` is the hash of the source code of the
+   * task's object type.
    */
   stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
@@ -76,7 +79,7 @@ export function restoreSourceOf(reason: string): string {
   return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
 }
 
-/** True for the stored failure of a restore whose restored keyspace may still exist. */
+/** True if the stored failure text of a restore operation says that the restored keyspace may still exist. */
 export function isAbandonedRestoreFailure(failure: string): boolean {
   return failure.startsWith(STABLE_ERROR_PHRASES.copyGivenUp);
 }

@@ -8,6 +8,7 @@ const SHARED_BYTES_MAX = 2048;
 /** The size of a slab. One live view keeps its whole slab in memory. */
 const SLAB_BYTES = 16_384;
 
+/** An allocator that copies short byte arrays into shared buffers, and returns views of the copies. */
 export class Slab {
   #buffer = new ArrayBuffer(0);
   #size = 0;
@@ -18,7 +19,7 @@ export class Slab {
     // Unlike `slice`, the constructor does not zero the memory first.
     if (length > SHARED_BYTES_MAX) return new Uint8Array(bytes);
     if (this.#used + length > this.#size) {
-      // The first buffer has the exact size, so that a Slab with only one block wastes no memory.
+      // The first buffer has the exact size, so that a Slab that makes only one copy wastes no memory.
       this.#size = this.#size === 0 ? length : SLAB_BYTES;
       this.#buffer = new ArrayBuffer(this.#size);
       this.#used = 0;

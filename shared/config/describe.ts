@@ -6,6 +6,7 @@ import type { LoadedConfig } from "./load.js";
 import { type Configs, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
 import { formatMaskedValue, SECRETS } from "./secrets.js";
 
+/** The `host:port` of a process's Raft port, gRPC API and HTTP port. */
 export interface Addresses {
   readonly raftAddress: string;
   /** Undefined if the port is not opened. */
@@ -30,6 +31,7 @@ export function listenAddressesOf(config: Configs[ProcessKind]): Omit<Addresses,
   return addressesOf({ ...config, host: config.listenHost ?? config.host });
 }
 
+/** One setting as `config print` shows it: its name, its value, and where the value came from. */
 export interface ConfigRow {
   readonly key: string;
   /** The value in YAML syntax. Secrets are masked; empty if the setting has no value. */

@@ -8,6 +8,7 @@ import type * as Yaml from "yaml";
 import { OpError } from "../errors.js";
 import { findPasteMistake } from "./pasted-text.js";
 
+/** The path and the unparsed text of a configuration file. */
 export interface ConfigFile {
   readonly path: string;
   readonly text: string;
@@ -15,6 +16,7 @@ export interface ConfigFile {
   readonly locate?: (path: string) => string;
 }
 
+/** The value of one top-level key of the configuration file, and the line of that key. */
 export interface FileEntry {
   /** A string, or lists and maps of strings. Undefined for a key without a value. */
   readonly value: unknown;

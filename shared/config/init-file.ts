@@ -12,6 +12,7 @@ export interface InitFile {
   readonly downAfter?: string;
 }
 
+/** Returns the text of the `drumline.yaml` that `drumline init` creates. */
 export function initFileText(init: InitFile): string {
   const header =
     "# One Drumline deployment. Give every master and NodeHost this file; never make a second one for it.\n";

@@ -15,6 +15,7 @@ import { controlTimingProblems, deriveControlTiming } from "./timing.js";
 import { tlsFilesIn } from "./tls-directory.js";
 import { configWarnings } from "./warnings.js";
 
+/** The inputs from which the settings of a process are read: flags, environment variables and the file. */
 export interface ConfigSources {
   /** Parsed command-line flags by setting; undefined if a flag is not given. */
   readonly flags: Readonly<Record<string, unknown>>;
@@ -22,6 +23,7 @@ export interface ConfigSources {
   readonly file: ConfigFile | undefined;
 }
 
+/** The validated settings of a process, with the origin of each value. */
 export interface LoadedConfig<Kind extends ProcessKind> {
   readonly kind: Kind;
   readonly values: Configs[Kind];
@@ -42,6 +44,7 @@ export class ConfigError extends OpError {
   }
 }
 
+/** Merges and validates the settings for one kind of process. Throws a ConfigError that lists all problems. */
 export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: ConfigSources): LoadedConfig<Kind> {
   const problems: string[] = [];
   const raw: Record<string, unknown> = {};
@@ -122,8 +125,8 @@ function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
 const OTHER_ENV = /^DRUMLINE_(CONFIG|MASTER|TOKEN|JSON|TEST_.*)$/;
 
 /**
- * True for variables that Kubernetes sets for a Service whose name begins with "drumline". A `_PORT` variable with a
- * plain number is not one of them, and is reported as a mistake.
+ * True for variables that Kubernetes sets for a Service whose name begins with "drumline". Such a Service's `_PORT`
+ * variable holds a URL. If the value is a plain number instead, the variable is reported as a mistake.
  */
 function isOfService(name: string, value: string): boolean {
   if (/_SERVICE_(HOST|PORT)(_|$)|_PORT_\d+_(TCP|UDP|SCTP)/.test(name)) return true;

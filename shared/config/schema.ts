@@ -28,6 +28,7 @@ import {
   text,
 } from "./values.js";
 
+/** The kinds of process that have settings. "serve" runs a master and a host. */
 export type ProcessKind = "master" | "nodehost" | "serve";
 
 /** Apps that every host offers by default. */
@@ -210,6 +211,7 @@ const serve = {
     ),
 };
 
+/** The zod schema of the settings of each kind of process. */
 export const SCHEMAS = {
   master: z.strictObject(master),
   nodehost: z.strictObject(nodehost),
@@ -259,6 +261,7 @@ export const UNUSED_SETTINGS: Readonly<Record<ProcessKind, Readonly<Record<strin
   serve: {},
 };
 
+/** Describes one setting: its names in the file, as a flag and as an environment variable, and its help text. */
 export interface Setting {
   /** Name in YAML and in code. */
   readonly key: string;

@@ -13,7 +13,10 @@ export interface ControlTiming {
   readonly reportIntervalMs: number;
   /** A host that has not reported for this long gets no new replicas. */
   readonly suspectMs: number;
-  /** A host that has not reported for this long counts towards an outage, and operations that need the host wait. */
+  /**
+   * A host that has not reported for this long counts as disconnected. It counts towards an outage, and operations that
+   * need the host wait for it.
+   */
   readonly disconnectedMs: number;
   /** A host that has not reported for this long has its replicas replaced, if shard leaders cannot reach it either. */
   readonly downMs: number;
@@ -36,7 +39,7 @@ export const DOWN_AFTER_MIN_MS = 2_000;
 export const DOWN_AFTER_MAX_MS = 86_400_000;
 
 export function deriveControlTiming(downAfterMs: number): ControlTiming {
-  // Whole milliseconds, rounded up so that three reports always fit into suspectMs.
+  // Round up to whole milliseconds, so that three report intervals always fit into `suspectMs`.
   const threeTenths = Math.ceil((downAfterMs * 3) / 10);
   return {
     reportIntervalMs: clamp(Math.floor(downAfterMs / 10), 200, 3_000),

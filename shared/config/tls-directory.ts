@@ -19,8 +19,8 @@ export interface TlsFiles {
 }
 
 /**
- * Returns the files of `machine`. Without a machine the caller is a CLI command, which uses the certificate `admin`, or
- * else the only certificate. Throws DL_ERR_INVALID_CONFIG.
+ * Returns the files of `machine`. A CLI command passes no machine. It gets the certificate `admin`, or, if the
+ * directory has only one certificate, that one. Throws DL_ERR_INVALID_CONFIG.
  */
 export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
   const names = namesIn(directory);

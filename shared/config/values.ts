@@ -29,12 +29,12 @@ class Refused {
 
 const trimmed = (value: unknown): unknown => (typeof value === "string" ? value.trim() : value);
 
-/** A duration within limits, in milliseconds. */
+/** Returns the schema of a setting that is a duration within limits, such as "5s". It parses to milliseconds. */
 export function duration(minMs: number, maxMs: number) {
   return form(durationReader(minMs, maxMs, ""));
 }
 
-/** A duration, or `off`, which gives 0. */
+/** Like `duration`, but the schema also accepts `off`, which gives 0. */
 export function durationOrOff(minMs: number, maxMs: number) {
   const read = durationReader(minMs, maxMs, ", or off");
   return form((value) => (value === "off" ? 0 : read(value)));
@@ -51,7 +51,10 @@ function durationReader(minMs: number, maxMs: number, orElse: string): (value: u
   };
 }
 
-/** An integer in digits. Also accepts 7500.0 from spreadsheets, but not 7.5E+3, which may have been rounded. */
+/**
+ * Returns the schema of a setting that is an integer in digits. Also accepts 7500.0 from spreadsheets, but not 7.5E+3,
+ * which may have been rounded.
+ */
 export function integer(min: number, max: number) {
   const error = `expected an integer from ${min} to ${max}`;
   return z.preprocess(
@@ -60,13 +63,13 @@ export function integer(min: number, max: number) {
   );
 }
 
-/** Bytes per second; 0 = no limit. */
+/** The schema of a bandwidth setting, in bytes per second; 0 = no limit. */
 export const bandwidth = form((value) => {
   const typed = String(value).trim();
   return typed === "0" ? 0 : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORM}`));
 });
 
-/** A count of at least 1, or "auto". */
+/** Returns the schema of a setting that is a count of at least 1, or "auto". */
 export function countOrAuto(max: number) {
   const count = integer(1, max);
   return form((value) => {
@@ -76,7 +79,7 @@ export function countOrAuto(max: number) {
   });
 }
 
-/** A NATS subject that can be published to. */
+/** The schema of a setting that is a NATS subject to which one can publish. */
 export const subject = form((value) => {
   const typed = String(value).trim();
   const isValid = typed.length <= 200 && /^[\w-]+(\.[\w-]+)*$/.test(typed);
@@ -86,7 +89,7 @@ export const subject = form((value) => {
 const TRUE = ["true", "yes", "on", "1"];
 const FALSE = ["false", "no", "off", "0"];
 
-/** A boolean; upper and lower case are accepted. */
+/** The schema of a boolean setting; upper and lower case are accepted. */
 export const booleanSetting = form((value) => {
   const word = String(value).trim().toLowerCase();
   if (TRUE.includes(word)) return true;
@@ -94,7 +97,8 @@ export const booleanSetting = form((value) => {
 });
 
 /**
- * A name or path, which is used exactly as given. Likely mistakes, such as invisible characters or quotes, are refused.
+ * Returns the schema of a setting that is a name or path, which is used exactly as given. Likely mistakes, such as
+ * invisible characters or quotes, are refused.
  */
 export function text(expected: string) {
   return z
@@ -106,7 +110,10 @@ export function text(expected: string) {
     });
 }
 
-/** A password or token. All characters are allowed except line breaks, which are left over from reading a file. */
+/**
+ * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks, which are
+ * left over from reading a file.
+ */
 export function secret(expected: string) {
   return z
     .string({ error: expected })
@@ -114,7 +121,7 @@ export function secret(expected: string) {
     .refine((value) => !/[\r\n]/.test(value), { error: "it contains a line break: remove it" });
 }
 
-/** One of a few words; upper and lower case are accepted. */
+/** Returns the schema of a setting that is one of `words`; upper and lower case are accepted. */
 export function enumSetting<const Word extends string>(expected: string, words: readonly Word[]) {
   return form((value) => {
     const given = String(value).trim().toLowerCase();
@@ -122,7 +129,7 @@ export function enumSetting<const Word extends string>(expected: string, words: 
   });
 }
 
-/** A host name or address, without port. IPv6 addresses may have brackets. */
+/** The schema of a setting that is a host name or address, without port. IPv6 addresses may have brackets. */
 export const hostName = form((value) => {
   const given = typeof value === "string" ? value.trim().replace(/^\[(.*)\]$/, "$1") : "";
   const isName = /^[^\s:/@[\]]{1,253}$/.test(given) && textProblem(given) === undefined;
@@ -131,14 +138,14 @@ export const hostName = form((value) => {
 
 const ADDRESS_EXPECTED = "expected host:port";
 
-/** An address as host:port. */
+/** The schema of a setting that is an address as host:port. */
 export const address = form((value) => {
   const given = trimmed(value);
   const isOne = typeof given === "string" && parseHostPort(given) !== undefined && textProblem(given) === undefined;
   return isOne ? given : new Refused(ADDRESS_EXPECTED);
 });
 
-/** A comma-separated string, or a list. */
+/** Returns the schema of a list setting, which may be given as a comma-separated string or as a list. */
 export function listOf(expected: string) {
   return z.preprocess(
     (value) => (typeof value === "string" ? splitList(value) : Array.isArray(value) ? value.map(trimmed) : value),
@@ -151,10 +158,12 @@ function listWith(parse: (item: string) => string | undefined, itemForm: string)
   return listOf(error).refine((items) => items.every((item) => parse(item) !== undefined), { error });
 }
 
+/** The schema of a setting that lists browser origins. */
 export const originList = listWith(parseOrigin, ORIGIN_FORM);
+/** The schema of a setting that lists host names. */
 export const hostNameList = listWith(parseHostName, HOST_NAME_FORM);
 
-/** Addresses of the masters as host:port. A bare port means this machine. */
+/** The schema of a setting that lists the addresses of the masters as host:port. A bare port means this machine. */
 export const masterList = form((value) => {
   const addresses = parseMasterList(value);
   const hasProblem = addresses?.some((item) => textProblem(item) !== undefined) ?? true;
@@ -164,7 +173,7 @@ export const masterList = form((value) => {
 const NATS_EXPECTED =
   'expected nats://host:port, or a list of them; in a user name or password "/" is %2F, "," is %2C and "@" is %40';
 
-/** Servers of one NATS cluster. The default scheme is nats. */
+/** The schema of a setting that lists the servers of one NATS cluster. The default scheme is nats. */
 export const natsServers = form((value) => {
   const items = typeof value === "string" ? splitList(value) : value;
   if (!Array.isArray(items) || items.length === 0) return new Refused(NATS_EXPECTED);
@@ -184,7 +193,7 @@ function natsServer(item: unknown): string | undefined {
 const LABELS_EXPECTED = "expected key=value pairs with keys of letters, digits and . _ - /, separated by commas";
 const LABEL_KEY = /^[A-Za-z0-9._/-]{1,128}$/;
 
-/** A string such as "zone=a,machine=m1", a list of such pairs, or a map. */
+/** The schema of a host's labels: a string such as "zone=a,machine=m1", a list of such pairs, or a map. */
 export const labels = form((value) => {
   const given = typeof value === "string" ? splitList(value) : value;
   if (typeof given !== "object" || given === null) return new Refused(LABELS_EXPECTED);
@@ -208,7 +217,10 @@ function splitPair(pair: unknown): [string, unknown] {
 
 const CRON_EXPECTED = "expected a cron expression such as 0 3 * * * (minute hour day month weekday)";
 
-/** Five or six fields, or a name such as @daily. Only checks the form; the masters check the meaning. */
+/**
+ * The schema of a cron expression: five or six fields, or a name such as @daily. Only checks the form; the masters
+ * check the meaning.
+ */
 export const cronExpression = form((value) => {
   const fields = String(value).trim().split(/\s+/);
   const isOne = fields.length === 5 || fields.length === 6 || /^@[a-z]+$/.test(fields[0] ?? "");

@@ -8,7 +8,7 @@ import { parseHostPort } from "../input/host-port.js";
 import { type Configs, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 
-/** Maps each setting that has an effect only together with another setting to that other setting. */
+/** Each key is a setting that has an effect only if the setting named by its value is set, too. */
 const NEEDS: Readonly<Record<string, string>> = {
   backupSchedule: "backupDir",
   backupKeep: "backupDir",
@@ -79,7 +79,8 @@ function labelWarnings(labels: Readonly<Record<string, string>>): string[] {
 }
 
 /**
- * Returns a warning for each explicit API or HTTP address that differs from `listenHost`, which does not apply to it.
+ * Returns a warning for each explicit `apiAddress` or `httpAddress` whose host differs from `listenHost`. Such an
+ * address is bound as it is written, so `listenHost` has no effect on it.
  */
 function unboundAddresses(config: Configs[ProcessKind]): string[] {
   return (["apiAddress", "httpAddress"] as const).flatMap((key) => {

@@ -74,12 +74,15 @@ export interface Random {
   uuid(): string;
 }
 
+/** A metric whose value only increases. */
 export interface Counter {
   add(value?: number): void;
 }
+/** A metric whose value is set, and can increase and decrease. */
 export interface Gauge {
   set(value: number): void;
 }
+/** A metric that records the distribution of the observed values. */
 export interface Histogram {
   /** In milliseconds, unless the name says otherwise. */
   observe(value: number): void;
@@ -115,8 +118,9 @@ export interface Metrics {
   /** A distribution of values. Durations are in milliseconds. */
   histogram(name: string, help: string): Histogram;
   /**
-   * Replaces all series of a metric whose labels come and go, such as those of objects. `writeHealthMetrics` calls it.
-   * Without this method, these metrics are only in the text that `writeHealthMetrics` returns.
+   * Replaces all series of a metric whose labels come and go, such as those of objects. `writeHealthMetrics` calls this
+   * method. If an implementation lacks the method, such metrics appear only in the text that `writeHealthMetrics`
+   * returns.
    */
   family?(family: MetricFamily): void;
 }
@@ -175,6 +179,7 @@ export const silentLogger: Logger = {
 };
 
 const nothing = { add() {}, set() {}, observe() {} };
+/** A `Metrics` that discards all values. */
 export const noMetrics: Metrics = {
   counter: () => nothing,
   gauge: () => nothing,

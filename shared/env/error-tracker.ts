@@ -33,8 +33,8 @@ export interface ErrorSource {
   /** Set if an effect gets no further attempt. */
   readonly isFinal?: true;
   /**
-   * For a stray error, the effect in whose async context it was thrown, such as "order.charge.run". The effect may only
-   * have opened the connection on which other code has failed.
+   * For a stray error, the effect in whose async context it was thrown, such as "order.charge.run". That effect is not
+   * necessarily at fault: it may only have opened the connection on which other code has failed.
    */
   readonly contextOf?: string;
 }

@@ -29,8 +29,8 @@ export function oldGenerationBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
   const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
-  // The program may have changed NODE_OPTIONS for its children, so a flag counts only if it is consistent with the
-  // actual limit.
+  // The program may have changed NODE_OPTIONS for its children, so a flag in it may not apply to this process. A flag
+  // therefore counts only if it is consistent with the actual limit.
   if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
   // V8 may round the size of a semi-space up to a power of two.
   const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
@@ -64,8 +64,8 @@ function anonymousBytes(): number | undefined {
 }
 
 /**
- * The environment variable in which a supervisor process tells its child instances how many instances there are. It is
- * not a user setting, so it does not have the prefix of the settings.
+ * The environment variable in which a supervisor process tells its child processes (instances) how many of them run on
+ * the machine. It is not a user setting, so it does not have the prefix of the settings.
  */
 export const INSTANCE_COUNT_VARIABLE = "_DRUMLINE_INSTANCE_COUNT";
 
@@ -100,6 +100,7 @@ function processMemory(): NonNullable<Heap["process"]> {
   };
 }
 
+/** The `Heap` that measures the V8 heap of this process. */
 export const realHeap: Heap = {
   limitBytes: () =>
     oldGenerationBytes(

@@ -5,11 +5,12 @@
 
 export const LINES_PER_PERIOD = 20;
 /**
- * The maximum number of kinds of log lines that are tracked, because a kind may contain strings from the application or
- * from peers. Further kinds share one budget.
+ * The maximum number of kinds of log lines that are tracked. A kind may contain strings from the application or from
+ * peers, so there could be any number of kinds. Further kinds share one budget.
  */
 const KINDS_MAX = 200;
 
+/** Lets a limited number of log lines of each kind pass per period, and counts the suppressed lines. */
 export class LogRateLimiter {
   readonly #periodMs: number;
   readonly #burst: number;

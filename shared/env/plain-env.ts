@@ -53,6 +53,7 @@ const realTimers: Timers = {
 /** The part of an Env that clients use. Here `timers.after` keeps the process alive, because a caller waits for it. */
 export type ClientEnv = Pick<Env, "now" | "wallClockMs" | "timers" | "random">;
 
+/** The `ClientEnv` with the real clocks, timers and randomness. */
 export const REAL_CLIENT_ENV: ClientEnv = {
   ...createPlainEnv(),
   timers: { ...realTimers, after: (delayMs, call) => startTimer(delayMs, call, true) },

@@ -37,7 +37,7 @@ export interface FileHandle {
   close(): Promise<void>;
 }
 
-/** Space of a file system, shared by all its users. `sizeBytes` is the usable size, whether used or free. */
+/** The space of a whole file system, which other programs may use too. `sizeBytes` is used plus free space. */
 export interface DiskSpace {
   readonly freeBytes: number;
   readonly sizeBytes: number;

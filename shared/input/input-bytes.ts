@@ -82,7 +82,7 @@ export function inputBytesList(values: readonly BytesInput[], name: string): Uin
   if (!Array.isArray(given)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected an array`);
   }
-  // Skips `inputBytes` for a Uint8Array, because building the argument's name for each command is expensive.
+  // Skip `inputBytes` for a Uint8Array: building the name for its error message for every element is expensive.
   return values.map((value, i) => (value instanceof Uint8Array ? value : inputBytes(value, `${name}[${i}]`)));
 }
 

@@ -4,6 +4,7 @@ import { closestSpelling } from "./nearest.js";
 /** An object that has every option name of a type as a key. The compiler checks that no name is missing. */
 export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
+/** A field of an options object that is not an option, such as a misspelled one. */
 export interface UnknownField {
   readonly name: string;
   /** The most similar option, if there is one. */

@@ -4,12 +4,14 @@ import { fileURLToPath } from "node:url";
 import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
 import { parseFromInstance, type ToInstance } from "./messages.js";
 
+/** How a child process exited: with an exit code, or by a signal. */
 export interface ChildExit {
   /** Null if a signal killed the process. */
   readonly code: number | null;
   readonly signal: string | null;
 }
 
+/** The callbacks through which the parent learns what happens to the process of one instance. */
 export interface ChildListener {
   /** Called when the instance is ready. `facts` is the value that it passed to `sendReady`. */
   ready(facts: unknown): void;
@@ -29,6 +31,7 @@ export interface Child {
   kill(): void;
 }
 
+/** A function that starts the process of the instance with this number, and returns its handle. */
 export type StartChild = (instance: number, listener: ChildListener) => Child;
 
 /**
@@ -53,8 +56,8 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     hasExited = true;
   };
   child.once("exit", (code, signal) => exited({ code, signal }));
-  // "error" counts as an exit only if the process was never spawned. The event is also emitted for a message that could
-  // not be sent because the process is exiting.
+  // The event "error" counts as an exit only if the process was never spawned, because the event is also emitted for a
+  // message that could not be sent because the process is exiting.
   child.on("error", () => {
     if (child.pid === undefined) exited({ code: null, signal: null });
   });

@@ -1,6 +1,7 @@
 /** Messages between the process that starts instances and the process of each instance, on their IPC channel. */
 import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError } from "../errors.js";
 
+/** The parent's first message to an instance. `count` is the total number of instances. */
 export interface StartMessage {
   /** The instance number, starting at 1. */
   readonly instance: number;
@@ -14,6 +15,7 @@ export interface StartMessage {
  * sent whenever that list changes.
  */
 export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
+/** A message from an instance to its parent process. */
 export type FromInstance =
   /** `facts` is the value that the instance passed to `sendReady`. */
   | { readonly event: "ready"; readonly facts: unknown }
@@ -27,7 +29,7 @@ export type FromInstance =
 interface Failure {
   readonly code: ErrorCode | "";
   readonly message: string;
-  /** The message of the error's cause, which tells a transient failure from a permanent failure. */
+  /** The message of the error's cause. It shows whether the failure is transient or permanent. */
   readonly cause?: string;
 }
 

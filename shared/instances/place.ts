@@ -55,7 +55,7 @@ export function instanceLabels(
   };
 }
 
-/** Reads the id of the host in a data directory. Undefined if it has none. */
+/** A function that reads the id of the host in a data directory. It resolves to undefined if there is none. */
 export type ReadHostId = (directory: string) => Promise<string | undefined>;
 
 /**
@@ -77,7 +77,8 @@ export async function highestInstanceWithData(
 }
 
 /**
- * Throws DL_ERR_INVALID_CONFIG if an instance above `count` has data, because its replicas would silently go offline.
+ * Throws DL_ERR_INVALID_CONFIG if an instance with a number above `count` has data. That instance would not be started,
+ * so its replicas would silently go offline.
  */
 export async function checkNoInstanceDropped(directory: string, count: number, readHostId: ReadHostId): Promise<void> {
   const last = await highestInstanceWithData(directory, count, readHostId);

@@ -39,6 +39,7 @@ interface Instance {
   restart: TimerHandle | undefined;
 }
 
+/** Runs several instances of a program as child processes, and restarts any instance that exits. */
 export class Supervisor {
   /**
    * Resolves when all instances are ready for the first time. Rejects if every instance failed before any was ready. In

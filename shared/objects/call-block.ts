@@ -33,8 +33,9 @@ export interface BlockHeader {
 type MethodName = Pick<ObjectCall, "type" | "name">;
 
 /**
- * True if the call can be sent in a block. It cannot if it needs a role or a field that a block does not carry, or if
- * packing would alter its id.
+ * True if the call can be sent in a block. It cannot if its arguments are large, or if packing would alter its id.
+ * Shard operations and calls from browser clients cannot either, because they need a role or a field that a block does
+ * not carry.
  */
 export function isPackable(call: ObjectCall): boolean {
   const { id, type, args } = call;
@@ -116,6 +117,7 @@ export function answerWriter(count: number): ValueWriter {
   return new ValueWriter(Number.POSITIVE_INFINITY, count * USUAL_BYTES);
 }
 
+/** Appends an answer to `w`. `position` is the position of its call in the block. */
 export function packAnswer(w: ValueWriter, position: number, { index, refusal = "", value }: ObjectAnswer): void {
   w.varint(position).varint(index).text(refusal).blob(value);
 }

@@ -54,8 +54,8 @@ export class CallWarnings {
 }
 
 /**
- * Warns about unknown options of `keys`, which accepts no conditions and always yields all keys. `known` lists its
- * valid options.
+ * Warns about unknown options of the method `keys`, which accepts no conditions and always yields all keys of a type.
+ * `known` lists its valid options.
  */
 export function checkKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
   if (options === undefined || options === null) return;

@@ -49,7 +49,9 @@ export interface RemovedObject {
 export interface ChangedObject<State = unknown, Collections = unknown> {
   readonly type: string;
   readonly key: string;
-  /** Log index of its last change. Several changes with the same revision may carry different rows. */
+  /**
+   * Log index of the object's last change. The feed may deliver the same revision several times with different rows.
+   */
   readonly revision: number;
   readonly removed: false;
   /** Version of the definition that wrote the state. */

@@ -13,8 +13,8 @@ export const FOLLOW_LAST_ROWS_MAX = 10_000;
 /** The position of a `follow` reader in a collection. */
 export interface FollowPosition {
   /**
-   * Identifies the collection, so that a reader notices when the object was removed and created again. It is the `born`
-   * value of the collection, or 0 until the reader has seen a collection.
+   * Identifies the collection, so that a reader notices when the object was removed and created again. It is the log
+   * index at which the collection got its first row, or 0 until the reader has seen a collection.
    */
   born: number;
   after: number;
@@ -25,6 +25,7 @@ export interface FollowPosition {
   hasExisted?: boolean | undefined;
 }
 
+/** The names of the options of `follow`. */
 export const FOLLOW_OPTIONS: readonly string[] = ["after", "last", "untilRemoved", "signal"];
 
 /** Formats the cursor of the row with this key. `born` identifies the collection; see `FollowPosition`. */

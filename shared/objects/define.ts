@@ -344,8 +344,8 @@ export function copyAsStored(state: unknown, what: string, { exact, strict }: Om
 }
 
 /**
- * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning, because an
- * exception while the module loads would stop the hosts that run it.
+ * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning. This check
+ * runs while the application's module loads, and an exception there would stop the hosts that run the module.
  */
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);

@@ -29,10 +29,10 @@ export interface QueryContext<State, Collections = unknown> {
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this object type that stored the arguments, which determines their format. For a task, it is the
-   * version of the command that set the timer, sent the message or request, or started the effect. For a call, it is
-   * the current version, or the version of the effect that makes the call. Hosts always set this field. It is optional
-   * only so that tests can build a context by hand.
+   * The version of this object type whose format the command's arguments have, because that version stored them. For a
+   * task, it is the version of the command that set the timer, sent the message or request, or started the effect. For
+   * a call, it is the current version, or the version of the effect that makes the call. Hosts always set this field.
+   * It is optional only so that tests can build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
@@ -64,7 +64,8 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    * Sends a one-way message: runs a command of an object of the same keyspace later, exactly once. The message is
    * committed with this command, as in a transactional outbox. Nobody gets its answer.
    *
-   * A command that sends to its own type must not return this call, or TypeScript cannot infer that type: use braces.
+   * A command that sends to its own object type must not return the result of `send`, or TypeScript cannot infer that
+   * type. So put the body of an arrow function in braces.
    *
    * @example
    * ```ts
@@ -244,7 +245,7 @@ export type Schemas = Readonly<Record<string, readonly ArgumentSchema[]>>;
 export type CollectionDefinitions = Readonly<Record<string, CollectionDefinition>>;
 /** Indexes by name. */
 export type IndexFunctions<State> = Readonly<Record<string, (state: State) => IndexInput | undefined>>;
-/** The parts of a definition besides its methods. */
+/** The parts of an object definition besides its methods: the initial state, the version, and optional callbacks. */
 export interface Hooks<State, Collections = unknown> {
   /** Returns the state of an object that does not exist yet. */
   readonly initial: () => State;
@@ -253,7 +254,8 @@ export interface Hooks<State, Collections = unknown> {
   /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */
   readonly version?: number;
   /**
-   * Upgrades a state that the older version `from` has written, and returns the new state. Hosts always pass `object`.
+   * Upgrades a state that the older version `from` has written, and returns the new state. Hosts always pass the
+   * parameter `object`, although its type is optional.
    */
   migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
@@ -325,7 +327,7 @@ export type CallArguments<Definition, Name, M> =
         : never
     : never;
 
-/** What a method returns. */
+/** The return type of the command or query `M`. */
 export type AnswerOf<M> = M extends (...args: never) => infer Answer ? Answer : never;
 
 type Remote<Definition, M> = {
@@ -409,8 +411,9 @@ export interface ObjectOptions {
 export interface EffectContext {
   /**
    * The id of this effect: a UUID that is the same in every attempt and on every host. It also stays the same if the
-   * timer or message that started the effect runs again after a restore, even with other arguments. So pass the
-   * external service an idempotency key such as `${id}:${order}`.
+   * timer or message that started the effect runs again after a restore, even with other arguments. So the id alone
+   * does not identify the work: pass the external service an idempotency key that also names the work, such as
+   * `${id}:${order}`.
    */
   readonly id: string;
   /** Key of the object that started the effect. */

@@ -69,8 +69,9 @@ export interface BacklogAnswer {
 const ENTRY_BYTES = 200;
 
 /**
- * Deduplicates change log items, which must be added in log order. For each state, row or timer it keeps the last item
- * that mentions it rather than the first, because an item in between may clear what the first has delivered.
+ * Deduplicates change log items, which must be added in log order. Of the items that mention the same state, row or
+ * timer, it keeps only the last. Keeping the first would be wrong, because a later item may clear what the first has
+ * delivered.
  */
 export class BacklogDeduplicator {
   /** Estimated heap size. */

@@ -79,8 +79,8 @@ export interface CollectionTail {
 }
 
 /**
- * The users for whom a web server follows a collection with one shared stream. They are grouped by the `stamp` (see
- * `CollectionTail`) of the state on which they were last authorized. The key "" means no stamp.
+ * The users for whom a web server follows a collection with one shared stream, grouped by stamp. A stamp identifies the
+ * object state on which a user was last authorized (see `CollectionTail`). The key "" means no stamp.
  */
 export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
 
@@ -97,8 +97,9 @@ export interface FollowPageRequest extends FollowedCollection {
    */
   readonly readers?: UsersByStamp;
   /**
-   * Set when a web server watches the end of a collection. It tells the host that the server sends `readers` whenever
-   * it has seen a `stamp`. Web servers before version 0.4 do not send them.
+   * Set when a web server watches the end of a collection. The server thereby promises to send `readers` in its page
+   * requests whenever it has seen a `stamp` (see `CollectionTail`). Web servers before version 0.4 do not send
+   * `readers`.
    */
   readonly namesReaders?: true;
 }
@@ -132,6 +133,7 @@ export function parseFollowOptions(options: unknown = {}, others: readonly strin
   return { ...parseFollowStart(given), signal: (given as FollowOptions).signal };
 }
 
+/** Optional callbacks of `followCollection`. */
 export interface FollowHooks {
   /** Called when a host has accepted the `follow` request, and again whenever the end of the collection changes. */
   readonly onTail?: () => void;
@@ -233,8 +235,8 @@ function adopt(
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // Unless the object was removed and created again, the last key decreases only if the shard was restored from a
-  // backup.
+  // The reader is past the collection's last key. That key decreases only if the object was removed and created again,
+  // or if the shard was restored from a backup. In both cases the reader must start over.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

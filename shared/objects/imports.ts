@@ -5,7 +5,8 @@ export const RecordResult = {
   Written: 0,
   Skipped: 1,
   /**
-   * The record was written, and the object that it replaced has lost its unfinished effects or the replies it awaited.
+   * The record was written, and replaced an existing object. That object's unfinished effects, or the replies that it
+   * awaited, were dropped.
    */
   DroppedWork: 2,
 } as const;
@@ -27,13 +28,13 @@ export interface ImportMode {
    */
   readonly holdsAll: boolean;
   /**
-   * If true, a record with `ifRevision` keeps the unfinished effects and awaited replies of the object that it
-   * replaces.
+   * If true, an object keeps its unfinished effects and awaited replies when it is replaced by a record that has
+   * `ifRevision` (a conditional write).
    */
   readonly keepWork: boolean;
 }
 
-/** An import is identified by its first object, whose shard stores its progress. */
+/** Identifies an import by its first object. That object's shard stores the import's progress. */
 export interface ImportId {
   readonly key: string;
   readonly checksum: number;

@@ -3,7 +3,10 @@ import type { ValueReader, ValueWriter } from "./value.js";
 
 const NOTHING = new Uint8Array(0);
 
-/** The warning that is shown in the plan of every admin request that lets objects run after a restore from a backup. */
+/**
+ * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. It
+ * is shown in the plan of every admin request that lets the restored objects run.
+ */
 export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
 
@@ -16,7 +19,7 @@ export interface Message {
   readonly args: Uint8Array;
 }
 
-/** Identifies an effect that calls the object which started it. */
+/** Identifies the effect that makes a call, for the case that the effect calls the object that started it. */
 export interface EffectCallOrigin {
   /**
    * Identifies the object that started the effect. If that object is removed and created again, the new object has

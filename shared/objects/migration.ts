@@ -39,7 +39,8 @@ export function migrationOf(what: string, given: unknown): Migrate {
     }
     return value;
   };
-  // Hosts detect corrected code by comparing source text, so `toString` must include the text of every step.
+  // Hosts compare source text to detect that the application has corrected its code, so `toString` must include the
+  // text of every step.
   const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }

@@ -53,7 +53,10 @@ export interface ObjectRecord {
   readonly ifRevision?: string;
   /** Time of the object's alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
-  /** The `version` and `seed` of the object's alarm. They mean the same as in a timer. */
+  /**
+   * The version of the type that set the object's alarm, and the string from which the alarm derives the ids of its
+   * effects. They mean the same as `version` and `seed` in a timer.
+   */
   readonly wakeVersion?: number;
   readonly wakeSeed?: string;
   /** Time at which the object expires and is removed, in milliseconds since 1970. */
@@ -90,7 +93,7 @@ export interface ObjectTimer {
   readonly seed?: string;
 }
 
-/** A timer as it is sent to or from a shard. The name "" stands for `expireAt`. */
+/** A timer as it is sent to or from a shard. The timer with the name "" represents the object's `expireAt` time. */
 export type EncodedTimer = Omit<ObjectTimer, "args"> & { readonly args: Uint8Array };
 
 /** Some timers of one object, in the order of their names. */
@@ -112,6 +115,7 @@ export function sizeOfRow([key, value, version]: EncodedRow): number {
   return value.length + (version === undefined ? 32 : 42) + (typeof key === "string" ? 3 * key.length : 0);
 }
 
+/** A collection of a record as it is sent to or from a shard. `last` is the last key that `append` has used. */
 export interface EncodedCollection {
   readonly name: string;
   readonly last: number;
@@ -119,7 +123,8 @@ export interface EncodedCollection {
   /** Set in an export if the collection is so large that its rows must be fetched page by page. */
   readonly isLarge?: true;
   /**
-   * In an import: identifies the rows that were sent earlier with the operation `stage`, and the number of their parts.
+   * In an import: refers to rows that were sent in advance with the operation `stage`. `id` identifies those rows, and
+   * `parts` is the number of parts in which they were sent.
    */
   readonly staged?: { readonly id: string; readonly parts: number };
   /**
@@ -153,8 +158,8 @@ export type EncodedRecord = Omit<
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
   /**
-   * In an import: the state in an encoding that keeps objects without a prototype and holes in arrays, if the state has
-   * any. Hosts of version 0.2 ignore it.
+   * In an import: a second encoding of the state, which preserves objects without a prototype and holes in arrays. It
+   * is set only if the state has any of these. Hosts of version 0.2 ignore it.
    */
   readonly exact?: Uint8Array;
 };
@@ -209,8 +214,8 @@ export type EncodedChange =
       });
 
 /**
- * An alarm, message, timer or effect whose last run has thrown an error. It is retried, except as `isStopped`,
- * `awaitsVersion` and `givenUp` describe.
+ * An alarm, message, timer or effect whose last run has thrown an error. It is retried. The fields `isStopped`,
+ * `awaitsVersion` and `givenUp` describe the exceptions.
  */
 export interface FailingTask {
   /** Name of the object's type. */
@@ -240,7 +245,7 @@ export interface FailingTask {
   readonly givenUp?: string;
 }
 
-/** Messages that are blocked, and not merely queued behind other messages. */
+/** Describes a group of messages that are blocked, and not merely queued behind other messages. */
 export interface Delay {
   /** The object or shard that the messages are for. */
   readonly what: string;
@@ -335,7 +340,7 @@ export interface ObjectShardStatus {
   readonly aheadMs?: number;
 }
 
-/** The details of a failed call or task that only operators see, and callers do not. */
+/** The details of a failed call or task. Only operators see these details; callers do not. */
 export interface FailureDetails {
   /** Time of the run, in milliseconds since 1970. */
   readonly timeMs: number;
@@ -504,7 +509,7 @@ export type EncodedInspection = Omit<
 export const OUTCOMES_MAX = 255;
 /**
  * The limits at which a page of an export or import ends. `records` is one less than the maximum number of outcomes in
- * a log entry, because an import needs one outcome for its answer.
+ * a log entry, because an import needs one outcome for each record and one more for its answer.
  */
 export const EXPORT_PAGE_LIMITS = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
 
@@ -559,8 +564,9 @@ export interface DeliveryReceipt {
 }
 
 /**
- * An object, or without `key` a whole object type, that refuses new messages because of backpressure. It refuses the
- * senders whose kind (`Sender` in nodehost/objects/run/backpressure.ts) is `stops` or lower.
+ * An object that refuses new messages because of backpressure. Without `key`, it is a whole object type. The kinds of
+ * senders are numbered (`Sender` in nodehost/objects/run/backpressure.ts), and the target refuses every sender whose
+ * number is at most `stops`.
  */
 export interface BackpressureTarget {
   readonly type: string;
@@ -569,8 +575,8 @@ export interface BackpressureTarget {
 }
 
 /**
- * A page of an import. A record with `ifRevision` is sent in a separate page, so that the count of written objects
- * reveals its result.
+ * A page of an import. A record with `ifRevision` (a conditional write) is sent in a separate page. The count of
+ * written objects for that page then shows whether the record was written.
  */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
@@ -582,8 +588,8 @@ export interface ImportPage {
 /** The description of one shard operation, which clients, the gRPC service and hosts share. */
 export interface OperationSpec<Argument = unknown, Result = unknown> {
   /**
-   * The role that the caller needs. The role `data` may be used only for an operation that the object's `authorize`
-   * checks, or that reveals nothing.
+   * The role that the caller needs. Ordinary clients have the role `data`. So use it only for an operation that the
+   * object's `authorize` checks, or that reveals nothing.
    */
   readonly role: "data" | "operate" | "admin";
   /**
@@ -664,8 +670,8 @@ export const OPERATIONS = {
   /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
   deliver: operation<Uint8Array, DeliveryReceipt>({ role: "admin", parse: parseDelivery }),
   /**
-   * Forwards the claims and results of effect attempts that began in the shard from which this shard was split. The
-   * argument is an encoded log entry that contains them.
+   * Forwards the claims and results of effect attempts that began in the shard from which this shard was split. (A
+   * claim records that a host is running the attempt.) The argument is an encoded log entry that contains them.
    */
   attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 
@@ -675,8 +681,9 @@ export const OPERATIONS = {
    */
   keys: operation<KeyPage, readonly string[]>({ role: "admin", parse: fields(keyPageOf) }),
   /**
-   * Takes one page of `keys`, and returns the keys whose objects were written by a newer version than any replica runs.
-   * Hosts before version 0.5 lack this operation.
+   * Lists the objects that refuse calls because they were written by a newer version than any replica runs. Each call
+   * examines one page of the operation `keys`, and returns the keys of such objects. Hosts before version 0.5 lack this
+   * operation.
    */
   refused: operation<KeyPage, { readonly page: readonly string[]; readonly next: string | undefined }>({
     role: "admin",
@@ -768,9 +775,9 @@ export const OPERATIONS = {
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
   /**
-   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation. For a record
-   * with `ifRevision` it resolves to true, which shows that the host supports the field: hosts before version 0.7 would
-   * ignore it.
+   * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation. If a record
+   * has `ifRevision`, the operation resolves to true. That tells the client that the host supports the field, which
+   * hosts before version 0.7 would ignore.
    */
   checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
   /**
@@ -817,8 +824,8 @@ export const OPERATIONS = {
   }),
   /**
    * Adds timers to an object that an import has written. Without `key`, it only validates the timers. `missingPages` is
-   * the number of pages that follow this page. If it is given, the timers are added as suspended, and are ignored
-   * unless they are the next page for an object whose timers are suspended.
+   * the number of pages that follow this page. If `missingPages` is given, the timers are added as suspended. The page
+   * is then ignored unless the object's timers are suspended and this is the next page that the object expects.
    */
   setTimers: operation<
     {
@@ -845,8 +852,8 @@ export const OPERATIONS = {
    */
   changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
   /**
-   * Returns the next page of the change feed. The same name can be watched with a position, to learn when a further
-   * page is available.
+   * Returns the next page of the change feed. A client can also watch `changes` like a query, with a position, to learn
+   * when a further page is available.
    */
   changes: operation<ChangesRequest, ChangesPage<EncodedChange>>({
     role: "admin",
@@ -886,12 +893,13 @@ export const OPERATIONS = {
    */
   thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
   /**
-   * Deletes the objects of a shard that `freeze` has sealed for a split. The shard then forwards their calls to the new
-   * shards.
+   * Deletes the objects of a shard that `freeze` has sealed (made unchangeable) for a split. The shard then forwards
+   * their calls to the new shards.
    */
   retire: operation<RetireStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseRetireStepRequest) }),
 } as const;
 
+/** The name of an operation on a whole shard of objects, such as "export". */
 export type OperationName = keyof typeof OPERATIONS;
 
 /** The argument and the result of each operation. */
@@ -901,6 +909,7 @@ export type Operations = {
     : never;
 };
 
+/** A function that calls the operation `name` on a shard, and resolves to its decoded result. */
 export type CallShardOperation = <Name extends OperationName>(
   shardId: ShardId,
   name: Name,
@@ -1023,8 +1032,8 @@ function parseInside(args: Uint8Array): EffectCallMessage {
 }
 
 /**
- * Decodes the request of `find` or `follow`. Any caller with role data can send these, so even undecodable bytes are
- * reported as an invalid argument.
+ * Decodes the request of `find` or `follow`. Any caller with the role `data` can send these requests, so the bytes may
+ * be anything. Even bytes that cannot be decoded are reported as an invalid argument.
  */
 function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
   let given: Plain;

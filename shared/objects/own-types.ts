@@ -26,9 +26,10 @@ import type {
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /**
- * Lets TypeScript infer type parameters from `Sites` without using `Sites` as the contextual type of the functions in
- * the definition. TypeScript 5.5 could not combine that contextual type with `OwnParts`. `Parts` stays `never` only if
- * the caller gives explicit type arguments.
+ * Lets TypeScript infer the type parameters that occur in `Sites`, and then evaluates to `unknown`. So `Sites` is not
+ * used as the contextual type of the functions in the definition, which TypeScript 5.5 could not combine with
+ * `OwnParts`. The type evaluates to `Sites` only if `Parts` stays `never`, which happens only if the caller gives
+ * explicit type arguments.
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
@@ -84,7 +85,8 @@ type Schedule<Names, Commands, Args> = <Name extends Names>(
 ) => void;
 
 /**
- * The names of the commands whose parameters accept the reply to a request with this answer type and these arguments.
+ * The names of the commands that can receive the reply to an `ask`. Their parameters must accept the request's answer
+ * type `Value` and its arguments `Args`.
  */
 type Replying<Names, Commands, Value, Args extends readonly unknown[]> = Names extends unknown
   ? unknown extends At<Commands, Names>
@@ -106,9 +108,10 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * The part of a command's context that makes it assignable to `CommandContext`, so that passing the context to a helper
- * function evaluates none of the type parameters. The `start`, `cancel`, `schedule` and `ask` declared here accept no
- * call; `OwnContext` adds the usable signatures.
+ * The part of a command's context that makes it assignable to `CommandContext`. A command can therefore pass its
+ * context to a helper function without TypeScript evaluating any of the type parameters, which would fix them too
+ * early. The `start`, `cancel`, `schedule` and `ask` declared here accept no call; `OwnContext` adds the usable
+ * signatures.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;
@@ -125,9 +128,10 @@ interface HelperContext<State, Collections> extends CommandContext<State, Collec
 }
 
 /**
- * Hides `OwnParts` while TypeScript infers from the functions that it has already visited, because inferring from
- * `OwnParts` would make the type parameters of those functions circular. `Flag` tells the phases apart: during that
- * inference TypeScript substitutes its constraint, `number`, and otherwise its default, 1.
+ * Hides `OwnParts` during one phase of type inference: while TypeScript infers from the functions that it has already
+ * visited. Inferring from `OwnParts` in that phase would make the type parameters of those functions circular. The type
+ * parameter `Flag` detects the phase. During it, TypeScript substitutes `Flag`'s constraint, `number`, which selects
+ * `Hidden`. At other times `Flag` has its default, 1, which selects `unknown`.
  */
 export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
@@ -141,7 +145,8 @@ type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: r
 
 /**
  * The context of a command, with `start`, `schedule`, `ask` and `cancel` typed for its definition. `Known` bundles the
- * types that are fixed before the first command, because fixing one of them later would also fix `Own`.
+ * types that TypeScript must fix (stop inferring) before the first command. Fixing one of them later would also fix the
+ * type parameter `Own` of `defineObject`.
  */
 type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
@@ -150,7 +155,10 @@ type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], K
   readonly cancel: C;
   /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */
   readonly schedule: T;
-  /** Like `send`, and the answer comes back once, to this object's command `reply(context, answer, { key, args })`. */
+  /**
+   * Like `send`, but the answer comes back, once. It goes to the command of this object that `reply` names, which is
+   * called with `(context, answer, { key, args })`.
+   */
   readonly ask: A;
 };
 

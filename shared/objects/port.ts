@@ -7,8 +7,8 @@ import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
 /**
- * Runs a query, the callback `find`, once there is memory for its answer, and counts the answer against the memory
- * limit. Rejects with DL_ERR_SYSTEM_BUSY.
+ * A function that waits until there is memory for a query's answer, and then runs the query by calling `find`. It
+ * counts the answer against the memory limit. Rejects with DL_ERR_SYSTEM_BUSY.
  */
 export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
 
@@ -121,7 +121,10 @@ export interface ObjectListing {
  */
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
-/** The key of the method of an object shard's state machine that returns its `SplitLoad`. */
+/**
+ * The key of a method of an object shard's state machine. The method returns the shard's `SplitLoad`: the figures that
+ * determine what a split would cost.
+ */
 export const SPLIT_LOAD = Symbol.for("drumline.splitLoad");
 
 /** Options of `ObjectCalls.watch`: where to resume and who the caller is, besides the time limit and cancellation. */
@@ -130,7 +133,10 @@ export interface ObjectWatchOptions extends ObjectCallOptions {
   readonly after?: Index;
   /** If true, the watch is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean;
-  /** Maps the caller that the encoded query names to the caller that is used. Default: the named caller is used. */
+  /**
+   * Gets the caller's name from the encoded query, and returns the name to use instead. Default: the name in the query
+   * is used.
+   */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }
 
@@ -156,8 +162,8 @@ export const OPERATION_TYPE = "";
 
 /**
  * The prefix of the object type in a call or watch that a web server makes on behalf of a user. The sender needs the
- * role `web`, and states the caller's name. No type name contains this character, so hosts of version 0.2 refuse such a
- * call.
+ * role `web`, and states the caller's name. No type name contains this character, so hosts of version 0.2, which do not
+ * know the prefix, refuse such a call.
  */
 export const BROWSER_TYPE_PREFIX = "@";
 

@@ -12,7 +12,7 @@ export function revisionText(index: number, checksum: number): string {
   return `${index}-${hex32(checksum)}`;
 }
 
-/** True for a record with `ifRevision`. */
+/** True for an imported record with `ifRevision`, which replaces its object only if the object has that revision. */
 export function hasIfRevision(record: unknown): boolean {
   return isPlain(record) && record["ifRevision"] !== undefined;
 }

@@ -32,7 +32,10 @@ type ValueOf<Schema, S extends Side> = Schema extends StandardSchema
     ? Primitive
     : never;
 
-/** The arguments that callers give (`input`), or that the method gets (`output`). */
+/**
+ * The argument types that a list of schemas describes: as callers give them (`input`), or as the method gets them
+ * (`output`).
+ */
 export type ArgumentsOf<Schemas, S extends Side> = Extract<
   { -readonly [I in keyof Schemas]: ValueOf<Schemas[I], S> },
   unknown[]
@@ -102,8 +105,9 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
   }
   const result = schema["~standard"].validate(value);
   if (!detectThenable(result)) return result;
-  // The result is a promise. zod also returns one after any exception, because it then retries asynchronously. Its
-  // synchronous `safeParse` shows whether the schema threw or is really asynchronous.
+  // The result is a promise. That does not prove that the schema is asynchronous: after any exception, zod retries
+  // asynchronously and so returns a promise too. Its synchronous `safeParse` shows whether the schema threw or is
+  // really asynchronous.
   try {
     if ("safeParse" in schema && typeof schema.safeParse === "function") schema.safeParse(value);
   } catch (thrown) {

@@ -21,6 +21,7 @@ export interface ChildShard {
   readonly firstSlot: number;
 }
 
+/** The request for the last step of a split, `retire`, after which the original shard forwards calls to `children`. */
 export interface RetireStepRequest extends SplitStepRequest {
   /** Two shards, in the order of their slots. */
   readonly children: readonly ChildShard[];
@@ -30,14 +31,14 @@ export interface RetireStepRequest extends SplitStepRequest {
 export interface FreezeResult {
   /**
    * The log index from which on the shard's data no longer changes, and at which the two new shards begin. It is 0
-   * unless the shard is in the phase sealed or retired under the requested split id.
+   * unless the split with the requested id has brought the shard to the phase "sealed" or "retired".
    */
   readonly sealedIndex: number;
 }
 
 /**
  * The answer to the shard operation `attempts`, which forwards the claims and results of effect attempts that began
- * before a split.
+ * before a split. A claim records that a host is running the attempt.
  */
 export interface InheritedAttempts {
   /** False if a shard that should get the claims and results is frozen by a split. They must then be sent again. */

@@ -24,5 +24,7 @@ interface Tracer<Context extends object> extends Pick<TracingChannel<unknown, Co
   tracePromise<Result>(run: () => Promise<Result>, context: Context): Promise<Result>;
 }
 
+/** The tracing channel for calls of objects. */
 export const CALL_TRACER = tracingChannel("drumline:call") as Tracer<CallTrace>;
+/** The tracing channel for attempts of effects. */
 export const EFFECT_TRACER = tracingChannel("drumline:effect") as Tracer<EffectTrace>;

@@ -116,7 +116,7 @@ function dateLoss(date: Date): EncodingLoss | undefined {
 
 function propertyLoss(value: object, isArray: boolean): EncodingLoss | undefined {
   const names = Object.getOwnPropertyNames(value);
-  // The keys of an array are its indexes, then "length", then all others.
+  // The keys of an array are its indexes, then "length", then all others. So any other last key is an extra property.
   if (isArray && names.at(-1) !== "length") return extra(names.at(-1), "an array");
   if (isArray) names.pop();
   for (const key of names) {

@@ -122,14 +122,18 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
-/** Like `encodeValue`, with a given encoding. For `level`, see `ValueWriter.begin`. */
+/**
+ * Like `encodeValue`, with a given encoding. Parts that a shard at the feature level `level` cannot store are refused;
+ * see `ValueWriter.begin`.
+ */
 export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
 
 /**
- * True if the value with these `EXACT` bytes certainly has the same bytes in the `PORTABLE` encoding. It only searches
- * for tag bytes without decoding, so it may return false for a portable value.
+ * Takes a value in the `EXACT` encoding, and returns true if its `PORTABLE` encoding is certainly the same. The two
+ * differ only in the tags Dictionary and Hole. This function searches for those tag bytes without decoding, so it may
+ * return false for a portable value.
  */
 export function isSurelyPortable(exact: Uint8Array): boolean {
   const { includes } = Uint8Array.prototype;
@@ -200,6 +204,7 @@ export function skipStateRoot(reader: ValueReader): number {
   return reader.skipValue();
 }
 
+/** Encodes the values of objects, and the varints, strings and byte arrays around them, into a growing buffer. */
 export class ValueWriter {
   #bytes: Buffer;
   #length = 0;
@@ -501,8 +506,8 @@ export class ValueWriter {
   }
 
   /**
-   * Builds the error. It checks for a cycle first, because a cycle first shows up as a value that is too deep or too
-   * large.
+   * Builds the error. It checks for a cycle first, because encoding a cycle fails as "too deep" or "too large", which
+   * would hide the real cause.
    */
   #refusal(reason: string, key?: string | symbol): OpError {
     const path = this.#path.slice(1, this.#depth + 1);
@@ -510,7 +515,8 @@ export class ValueWriter {
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
     const place = formatPropertyPath(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
     const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
-    // After "state", a path reads naturally as code. After a method's name, it would look like part of that name.
+    // After "state", a path reads naturally as code: "state.items[2]". After a method's name, it would look like part
+    // of that name, so words are put in between.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
     return invalid(`${this.#what}${gap}${place} ${text}`);
   }
@@ -523,6 +529,7 @@ export class ValueWriter {
  */
 const RECENT_KEYS: string[] = new Array(1024).fill("");
 
+/** Decodes, in order, what a ValueWriter wrote. Throws MalformedError for invalid bytes. */
 export class ValueReader {
   readonly #bytes: Buffer;
   #at = 0;
@@ -570,8 +577,8 @@ export class ValueReader {
       value += (byte & 0x7f) * scale;
       scale *= 0x80;
     } while (byte >= 0x80);
-    // After many zero continuation bytes, `scale` is Infinity and `value` is NaN. As a length, NaN would pass every
-    // later check.
+    // This comparison also rejects NaN, which as a length would pass every later check. `value` becomes NaN after many
+    // zero continuation bytes, because `scale` is then Infinity.
     if (value <= Number.MAX_SAFE_INTEGER) return value;
     throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
@@ -620,7 +627,7 @@ export class ValueReader {
     const b = this.#bytes;
     if (length === 0) return "";
     if (length > SHORT_READ || at + SHORT_READ > b.length) return b.toString("latin1", at, at + length);
-    // This creates two strings for any length, whereas appending would create one per character.
+    // Reading eight characters and slicing creates only two strings, whereas appending would create one per character.
     return eightCharacters(b, at).slice(0, length);
   }
 

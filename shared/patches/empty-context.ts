@@ -42,7 +42,7 @@ export function inEmptyContext<T>(run: () => T): T {
 export function checkEmptyContext(): void {
   const probe = new AsyncLocalStorage<true>();
   // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those
-  // versions, the storage exposes its symbol as a field.
+  // versions, the storage exposes its symbol as a field, so checking that symbol's name is enough.
   if (Object.values(probe).some(isInherited)) return;
   const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
   probe.disable();

@@ -21,7 +21,10 @@ export interface InterceptHandlers {
   onClientRequest(request: IncomingMessage, response: ServerResponse): void;
 }
 
-/** Returns true to make Node emit `upgrade` for the request. In that case it must also add an `upgrade` listener. */
+/**
+ * A function that returns true to make Node emit `upgrade` for the request. When it returns true, it must also have
+ * added an `upgrade` listener.
+ */
 type Claim = (request: IncomingMessage) => boolean;
 
 /**

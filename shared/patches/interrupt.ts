@@ -8,7 +8,8 @@ import { warnNoEffect } from "./no-effect.js";
 import { EFFECT_STORAGE } from "./process-guard.js";
 
 /**
- * Makes the main thread record the effect that it is running, if any, as the cause of the block (by calling `blame`).
+ * Called by the watchdog's thread while the main thread is blocked. If the main thread is running an effect, this makes
+ * it record that effect as the cause of the block (by calling `blame`).
  */
 export function blameRunningEffect(): void {
   evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);

@@ -27,6 +27,7 @@ export interface EffectContextStore<Scope> {
   readonly scopes: { blame(scope: Scope): void; onStray(scope: Scope, error: unknown, origin: string): void };
 }
 
+/** The AsyncLocalStorage that tells in which effect, if any, the current code runs. */
 export type EffectContextStorage<Scope> = AsyncLocalStorage<EffectContextStore<Scope> | undefined>;
 type Callable = (...args: never[]) => unknown;
 

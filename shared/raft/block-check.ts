@@ -27,7 +27,7 @@ export const FLAG_ENTRY_SESSION = 2;
 export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-/** What `checkHeader` has learned about a valid block. */
+/** What `checkHeader` has learned about a valid block of log entries. `count` is the number of entries. */
 export interface BlockSummary {
   readonly count: number;
   readonly hasConfigChange: boolean;
@@ -87,7 +87,8 @@ function checkEmpty(view: DataView, at: number, ordinal: number): void {
 }
 
 /**
- * Validates an entry's explicit request key and session by decoding them once, because later readers must not throw.
+ * Validates the optional fields of an entry: its request key and its session. Decoding throws for an invalid integer,
+ * so they are decoded once here, because later readers must not throw.
  */
 function checkExplicit(view: DataView, at: number, ordinal: number): void {
   const flags = view.getUint8(at + 5);

@@ -66,11 +66,11 @@ export interface Entry {
   readonly cmd: Uint8Array;
 }
 
-/** Encoded entries without index and term. */
+/** The encoded entries of a block that has no index and term yet. `sealBlock` turns it into an `EntryBlock`. */
 export interface BlockBody {
   /**
-   * The header, in which index, term, shard and crc are still zero, and the entries. `sealBlock` takes ownership of
-   * these bytes, and fills in those fields.
+   * The header, followed by the entries. Index, term, shard and crc in the header are still zero. `sealBlock` takes
+   * ownership of these bytes, and fills in those fields.
    */
   readonly bytes: Uint8Array;
   readonly count: number;
@@ -141,7 +141,7 @@ export class EntryBlock {
   }
 }
 
-/** Encodes entries into a body. Can be reused after `finish`. */
+/** Encodes log entries into a `BlockBody`, a block without index and term. It can be reused after `finish`. */
 export class BlockBuilder {
   #bytes = new Uint8Array(1024);
   #view = new DataView(this.#bytes.buffer);
@@ -226,7 +226,7 @@ export class BlockBuilder {
   }
 }
 
-/** A body with one entry. */
+/** Returns a `BlockBody` (a block without index and term) that has one entry. */
 export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): BlockBody {
   const builder = new BlockBuilder();
   builder.add(type, key, cmd, session);
@@ -236,7 +236,7 @@ export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Arra
 /**
  * Returns the form of `block` that a witness stores. It covers all entries of the block, ignoring any clipping. Config
  * changes keep their content and request key, and every other entry becomes an empty Metadata entry. The caller must
- * seal the result at `block.baseIndex` with the block's term.
+ * pass the result to `sealBlock`, with `block.baseIndex` and the block's term.
  */
 export function metadataBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
@@ -311,8 +311,8 @@ export function openBody(bytes: Uint8Array): BlockBody {
 }
 
 /**
- * Validates the header's origin replica id and base sequence by decoding them once, because EntryCursor must not throw
- * when it derives the entries' request keys from them.
+ * Validates the header's origin replica id and base sequence. EntryCursor derives the entries' request keys from these
+ * fields, and must not throw. So they are decoded once here, which throws if they are invalid.
  */
 function checkOrigin(bytes: Uint8Array): void {
   u64At(bytes, 40);
@@ -392,9 +392,9 @@ export class EntryCursor {
 
 /**
  * Returns a constructor for empty plain objects, which is the form in which state machines get their entries. The
- * caller sets all fields. An object literal with fields is not used, because V8 may decide to allocate all objects of
- * that literal in the old generation, which nearly doubles the memory of a busy host. An empty literal is not used
- * either: it has inline space for only four fields, whereas V8 learns how many fields a constructor's objects need.
+ * caller sets all fields. Both kinds of object literal would be worse. For a literal with fields, V8 may decide to
+ * allocate all objects of that literal in the old generation, which nearly doubles the memory of a busy host. An empty
+ * literal has inline space for only four fields, whereas V8 learns how many fields a constructor's objects need.
  */
 function blankOf<T>(): new () => { -readonly [Field in keyof T]: T[Field] } {
   function Blank(): void {}

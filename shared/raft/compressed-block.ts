@@ -18,8 +18,12 @@ import {
   VERSION_OFFSET,
 } from "./block-check.js";
 
+/** A function that compresses bytes. */
 export type Compress = (bytes: Uint8Array) => Uint8Array;
-/** Decompresses bytes. Throws MalformedError if the input is invalid, or if the output would exceed `bytesMax`. */
+/**
+ * A function that decompresses bytes. It throws MalformedError if the input is invalid, or if the output would exceed
+ * `bytesMax`.
+ */
 export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
 
 /**

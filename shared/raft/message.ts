@@ -10,6 +10,7 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term } from "../types/ids.j
 import type { Membership } from "../types/membership.js";
 import type { BlockBody, EntryBlock } from "./block.js";
 
+/** The numbers that identify the kinds of Raft messages between replicas. */
 export const MessageType = {
   PreVote: 1,
   PreVoteResp: 2,
@@ -97,15 +98,16 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
   readonly rejected: boolean;
   /**
    * If rejected: the highest index at which the logs might agree, with this replica's term at that index in `hintTerm`.
-   * If accepted: the index of the snapshot that a non-voting member is still restoring, and otherwise 0. In the
-   * accepted case, versions before 0.3 send 0 and ignore the field.
+   * If accepted: the index of the snapshot that a non-voting member is still restoring, and otherwise 0. When entries
+   * are accepted, versions before 0.3 send 0 here, and ignore the value that they receive.
    */
   readonly hintIndex: Index;
   readonly hintTerm: Term;
 }
 /**
- * The leader's heartbeat. `commit` never exceeds the receiver's match index. If `round` is above 0, the response
- * confirms the leadership for the batch of ReadIndex requests with that number, which is unique within the term.
+ * The leader's heartbeat. `commit` never exceeds the receiver's match index. A `round` above 0 numbers a batch of
+ * ReadIndex requests, and is unique within the term. The response to the heartbeat then confirms the leadership for
+ * that batch.
  */
 export interface HeartbeatMessage extends Header<typeof MessageType.Heartbeat> {
   readonly commit: Index;
@@ -132,6 +134,7 @@ export interface ReadIndexRespMessage extends Header<typeof MessageType.ReadInde
   readonly key: RequestKey;
   readonly index: Index;
 }
+/** Proposals that a follower forwards to its leader. */
 export interface ProposeMessage extends Header<typeof MessageType.Propose> {
   readonly body: BlockBody;
 }
@@ -167,7 +170,7 @@ export interface ProposeRefusedMessage extends Header<typeof MessageType.Propose
   readonly count: number;
   readonly reason: RefusalReason;
 }
-/** Size of the sender's entries in memory that are not yet both applied and durable. */
+/** Reports the size of the sender's entries in memory that are not yet both applied and durable. */
 export interface MemoryReportMessage extends Header<typeof MessageType.MemoryReport> {
   readonly bytes: number;
 }
@@ -186,6 +189,7 @@ export interface LeaseGrantMessage extends Header<typeof MessageType.LeaseGrant>
   readonly round: number;
   readonly promiseMs: number;
 }
+/** Tells the target of a leadership transfer to start an election immediately. */
 export interface TimeoutNowMessage extends Header<typeof MessageType.TimeoutNow> {}
 /** The receiver was removed from this shard: its id is in the removed set that the sender has applied. */
 export interface RemovedNoticeMessage extends Header<typeof MessageType.RemovedNotice> {}
@@ -209,14 +213,15 @@ export interface LogAheadMessage extends Header<typeof MessageType.LogAhead> {
 }
 
 /**
- * Announces that the entry at `index` is committed and has the term `entryTerm`. This holds whatever the term of the
- * message is. A receiver that knows a higher commit index answers with that index.
+ * Announces that the entry at `index` is committed and has the term `entryTerm`. That stays true in later terms, so it
+ * holds whatever the message's own `term` is. A receiver that knows a higher commit index answers with that index.
  */
 export interface CommitNewsMessage extends Header<typeof MessageType.CommitNews> {
   readonly index: Index;
   readonly entryTerm: Term;
 }
 
+/** Any Raft message between two replicas. */
 export type Message =
   | PreVoteMessage
   | PreVoteRespMessage
@@ -271,10 +276,11 @@ export const IDENTITY_VERDICTS = [
   "removed",
 ] as const;
 export type IdentityVerdict = (typeof IDENTITY_VERDICTS)[number];
+/** The answer to an IdentityQuery: whether the responder has seen the asking replica with another data directory. */
 export interface IdentityRespMessage extends Header<typeof HostMessageType.RecallResp> {
   /**
-   * The nonce of the IdentityQuery. It is 0 if there was no query, and the responder has instead refused a message
-   * because it has seen its sender with another data directory.
+   * The nonce of the IdentityQuery. It is 0 if this answer is sent without a query. That happens when the responder
+   * refuses a message, because it has seen that message's sender with another data directory.
    */
   readonly nonce: number;
   readonly verdict: IdentityVerdict;
@@ -285,6 +291,7 @@ export interface IdentityRespMessage extends Header<typeof HostMessageType.Recal
  * requires wire version 3 or later.
  */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
+/** The answer to an ApplyQuery: how well the sender's state machine keeps up. */
 export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyResp> {
   readonly applied: Index;
   /** How long committed entries have recently waited until they were applied. */
@@ -293,6 +300,7 @@ export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyRes
   readonly mayLead: boolean;
 }
 
+/** Any message between hosts about their replicas that does not reach a Raft core. */
 export type HostMessage = IdentityQueryMessage | IdentityRespMessage | ApplyQueryMessage | ApplyRespMessage;
 /**
  * All messages that hosts send about replicas on the connection for Raft messages, as opposed to snapshot transfers.
@@ -319,7 +327,7 @@ export function isWitnessSnapshot(meta: SnapshotMeta): boolean {
   return meta.sizeBytes === 0;
 }
 
-/** The form of a snapshot that is sent to a witness. */
+/** Returns the form of a snapshot that is sent to a witness: position and membership, but no file. */
 export function witnessSnapshot(meta: SnapshotMeta): SnapshotMeta {
   return { ...meta, sizeBytes: 0, directory: "" };
 }

@@ -7,8 +7,8 @@
 import type { ReplicaId, ShardId, Term } from "../types/ids.js";
 
 /**
- * A digest divides the shards into this many groups, so that after a mismatch only the shards of the groups that differ
- * need to be listed.
+ * Two hosts compare their quiescent shards by a digest, which divides the shards into this many groups. After a
+ * mismatch, only the shards of the groups that differ need to be listed.
  */
 export const PULSE_GROUPS = 16;
 
@@ -47,8 +47,9 @@ export type HostPulse =
       readonly rows: readonly QuiescentShardRow[];
     }
   /**
-   * The answer to `held`: those of its rows whose shard the sender does not lead as a quiescent shard. If `rows` is
-   * empty, the message answers a digest instead. It then means that the sender is alive, but sends no digests to the
-   * receiver, because it knows of no quiescent shard that the two hosts share.
+   * The answer to a `held` message. `rows` lists the outdated rows of that message: the shards that the sender of this
+   * answer does not lead as quiescent shards. If `rows` is empty, the message answers a digest instead. It then means
+   * that the sender is alive, but sends no digests to the receiver, because it knows of no quiescent shard that the two
+   * hosts share.
    */
   | { readonly kind: "stale"; readonly rows: readonly QuiescentShardRow[] };

@@ -17,6 +17,7 @@ export interface KnownLeader {
 
 const NOBODY: KnownLeader = { replicaId: 0, term: 0 };
 
+/** A host's or client's local copy of the registry: the hosts, the shards with their replicas, and the leaders. */
 export class RegistryTable {
   readonly #hosts = new Map<HostId, RegistryHost>();
   readonly #shards = new Map<ShardId, RegistryShard>();
@@ -193,8 +194,9 @@ export class RegistryTable {
   }
 
   /**
-   * Yields the ids of the known shards within the id range that the view lists completely, and possibly unknown ids in
-   * that range. It iterates over the range or over the known shards, whichever is smaller.
+   * A view lists all shards within one range of ids. This method yields the ids of the known shards in that range. It
+   * iterates over the range or over the known shards, whichever is smaller, so it may also yield unknown ids in the
+   * range.
    */
   *#covered({ afterShardId, throughShardId }: RegistryView): Generator<ShardId> {
     if (throughShardId - afterShardId < this.#shards.size) {
@@ -218,7 +220,9 @@ export class RegistryTable {
   }
 }
 
-/** Compares plain data from the same codec, so the fields are in the same order. */
+/**
+ * Comparing the JSON is enough: both values are plain data from the same codec, so their fields are in the same order.
+ */
 function isSame(a: RegistryHost | RegistryShard | undefined, b: RegistryHost | RegistryShard): boolean {
   return a !== undefined && JSON.stringify(a) === JSON.stringify(b);
 }

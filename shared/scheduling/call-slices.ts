@@ -22,9 +22,10 @@ import { OverloadMeter } from "./overload-meter.js";
 const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
- * The time budget for calls is at least this many times the time that the host spent on everything else in the last
- * event loop iteration, up to the limit that `SILENCE_SHARE` sets. Each iteration has a fixed cost for the log write
- * and the messages, so short iterations would lower the throughput of a host on which many shards are busy.
+ * The time budget for calls grows with the host's other work. If that work took 4 ms in the last event loop iteration,
+ * calls get at least this factor times 4 ms, up to the limit that `SILENCE_SHARE` sets. Each iteration has a fixed cost
+ * for the log write and the messages, so short iterations would lower the throughput of a host on which many shards are
+ * busy.
  */
 const HOST_GROWTH = 8;
 /**
@@ -38,8 +39,9 @@ const SILENCE_SHARE = 1 / 4;
  */
 const ACCEPT_BUDGETS = 4;
 /**
- * One call raises the `rank` of its queue by at most this much. Otherwise a very slow call would put its shard behind
- * all other shards for minutes.
+ * The `rank` of a queue grows with the time that it has used, and the queue with the lowest rank runs first. One call
+ * raises the rank by at most this much. Otherwise a very slow call would put its shard behind all other shards for
+ * minutes.
  */
 const RANK_STEP_MAX_MS = 200;
 
@@ -53,6 +55,7 @@ export interface ScheduledQueue {
   resume(): void;
 }
 
+/** Shares a host's event loop time among the shards' queues of calls, with a time budget for each iteration. */
 export class CallScheduler {
   readonly now: () => TimeMs;
   readonly meter: OverloadMeter;
@@ -70,8 +73,9 @@ export class CallScheduler {
   #rank = 0;
   #isInSlice = false;
   /**
-   * The time at which `#runRound` was scheduled, plus the duration of all time slices since then. The time elapsed
-   * since this value is therefore what the host spent on anything else. Undefined if `#runRound` is not scheduled.
+   * The time at which `#runRound` was scheduled, moved forward by the duration of each time slice since then. So
+   * `now()` minus this value is the time that the host spent outside time slices. Undefined if `#runRound` is not
+   * scheduled.
    */
   #scheduledMs: TimeMs | undefined;
   #hasAccepted = false;
@@ -177,7 +181,7 @@ export class CallScheduler {
     this.#hasAccepted = false;
     if (skips) return true;
     this.#skippingSinceMs = undefined;
-    // Otherwise the pause would count as one long event loop iteration, and lengthen the next time slices.
+    // Exclude the pause, or it would count as one long event loop iteration, and lengthen the next time slices.
     this.exclude(skippedMs);
     return false;
   }

@@ -39,6 +39,7 @@ interface Second {
   readonly rejected: Tally;
 }
 
+/** Records the time in application code and the rejected calls of each shard, and tells if the host is overloaded. */
 export class OverloadMeter {
   /** Rejected calls since the start of the host, by who rejected them. */
   readonly rejected = { host: 0, client: 0 };
@@ -59,8 +60,8 @@ export class OverloadMeter {
   }
 
   /**
-   * Records time that a state machine spent in `update`, applying entries. That time does not count towards overload,
-   * because the masters must still replace a slow replica.
+   * Records time that a state machine spent in `update`, applying entries. That time does not count towards overload.
+   * The masters must still replace a replica that applies slowly, so its slowness must not be reported as overload.
    */
   addApplying(tookMs: number): void {
     this.applicationMs += tookMs;

@@ -39,9 +39,9 @@ const MEAN_KEPT = 0.85;
  */
 const SHEDDING_WAIT_SHARE = 0.4;
 /**
- * While the queue is shedding load, a call runs only if its remaining time exceeds both this fraction of its timeout
- * and the time that it needs: `SHEDDING_FINISHES` times the usual time to finish, plus `REPLY_MS` for the answer to
- * reach the caller.
+ * While the queue is shedding load, a call runs only if its remaining time exceeds two bounds. The first is this
+ * fraction of its timeout. The second is the time that the call needs: `SHEDDING_FINISHES` times the usual time to
+ * finish, plus `REPLY_MS` for the answer to reach the caller.
  */
 const SHEDDING_MARGIN = 1 / 4;
 const SHEDDING_FINISHES = 2;
@@ -56,6 +56,7 @@ interface Sample {
   readonly longestWaitMs: number;
 }
 
+/** Measures the waiting times in one queue of calls, and decides which calls to reject as unanswerable in time. */
 export class QueueLoadShedder {
   readonly #meter: OverloadMeter;
   readonly #shardId: ShardId;
@@ -71,8 +72,8 @@ export class QueueLoadShedder {
   readonly #mean = { ms: 0, calls: 0 };
   #rejectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * The longest timeout among the calls rejected while shedding. Rejecting calls with short timeouts must not cause a burst
-   * of calls with long timeouts to be shed.
+   * The longest timeout among the calls rejected while shedding. Shedding applies only to calls with timeouts up to
+   * this value, so that rejecting calls with short timeouts does not also shed a burst of calls with long timeouts.
    */
   #shedTimeoutMs = 0;
   /** Rejections share one error, because creating it costs more than a cheap call. */

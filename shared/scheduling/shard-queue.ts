@@ -21,8 +21,9 @@ const SWEEP_MS = 50;
 export interface JobLimit {
   readonly deadlineMs: TimeMs;
   /**
-   * The caller's whole timeout, by which the queue judges whether it is overloaded. A read that has waited long for its
-   * read index must not look like a call with a short timeout. Default: the time until the deadline.
+   * The caller's whole timeout, by which the queue judges whether it is overloaded. It can exceed the time until the
+   * deadline: a read that has already waited long for its read index must not look like a call with a short timeout.
+   * Default: the time until the deadline.
    */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
@@ -43,8 +44,8 @@ export interface Job {
 }
 
 /**
- * Delays a query until there is memory for its answer. The gate calls `find`, which runs the query: usually before the
- * gate returns, and never if the gate rejects the query.
+ * A function (gate) that delays a query until there is memory for its answer. The gate calls `find`, which runs the
+ * query: usually before the gate returns, and never if the gate rejects the query.
  */
 export type MemoryGate = <T>(find: () => T | Promise<T>) => Promise<T>;
 
@@ -57,6 +58,7 @@ interface Entry {
   next: Entry | undefined;
 }
 
+/** Runs one shard's jobs of one kind in order, within the host's time budgets, and rejects those that are too late. */
 export class ShardQueue implements ScheduledQueue {
   readonly shardId: ShardId;
   spentMs = 0;

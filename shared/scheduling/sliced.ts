@@ -11,8 +11,8 @@
 export type SteppedComputation<T> = Generator<void, T, undefined>;
 
 /**
- * An asynchronous computation awaits this before each step. Returns a promise that resolves when the step may run, or
- * undefined if the step may run immediately.
+ * A function that an asynchronous computation calls and awaits before each step. It returns a promise that resolves
+ * when the step may run, or undefined if the step may run immediately.
  */
 export type NextStep = () => Promise<void> | undefined;
 

@@ -43,8 +43,8 @@ const ROUNDS = { weight: 0.25, kept: 0.95 };
 /** After this idle time, the measured event loop durations are discarded: they say nothing about the current load. */
 const FORGET_MS = 1_000;
 /**
- * A pause between background time slices lasts at most this many times the last event loop iteration, so a nearly idle
- * process pauses only briefly.
+ * A pause between background time slices lasts at most this many times as long as the last event loop iteration. A
+ * nearly idle process has short iterations, and so pauses only briefly.
  */
 const PAUSE_ROUNDS = 8;
 /** The maximum number of waiting jobs that one time slice resumes, provided that they end quickly. */
@@ -55,6 +55,7 @@ const JOBS_MAX = 32;
  */
 const SIMULATED_STEPS = 6;
 
+/** Runs long computations in short time slices, so that they share the event loop with calls and with Raft. */
 export class TimeSlicer {
   readonly calls: CallScheduler;
   readonly #env: Pick<Env, "now" | "timers">;
@@ -131,8 +132,8 @@ export class TimeSlicer {
   }
 
   /**
-   * Stops time slicing: from now on, all computations run without pauses. A closing host waits for them, and the timer
-   * of a pause would not keep the process alive.
+   * Stops time slicing: from now on, all computations run without pauses. A closing host waits for these computations.
+   * The timer of a pause would not keep the process alive, so the process could exit before they finish.
    */
   stop(): void {
     this.#state = "stopped";

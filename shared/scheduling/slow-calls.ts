@@ -11,6 +11,7 @@ export const SLOW_RUN_MS = 200;
 const SLOW_TOTAL_MS = 1_000;
 const PERIOD_MS = 60_000;
 
+/** The fields of the log line about a slow call: what was called, and how long it waited, ran and took to commit. */
 export interface SlowCall {
   readonly shardId: number;
   /** Type and key of the called object. Undefined if the shard runs a state machine without objects. */
@@ -22,6 +23,7 @@ export interface SlowCall {
   readonly commitMs?: number;
 }
 
+/** True if a call ran for so long, or took so long in total, that it should be logged. */
 export function isSlow(runMs: number, totalMs: number): boolean {
   return runMs >= SLOW_RUN_MS || totalMs >= SLOW_TOTAL_MS;
 }

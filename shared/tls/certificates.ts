@@ -23,8 +23,9 @@ const OTHERS = 0o007;
 export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMaterial>;
 
 /**
- * Reads the files immediately. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. `name` is the
- * name or address by which peers reach this process; a warning is logged if the certificate lacks it.
+ * Reads the certificate files immediately, and returns an object that can reload them when they change. Throws
+ * DL_ERR_INVALID_CONFIG, which names the file and what is expected. `name` is the name or address by which peers reach
+ * this process; a warning is logged if the certificate lacks it.
  */
 export function openCertificates(
   files: ClientCertificateFiles,

@@ -98,9 +98,9 @@ export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): Tls
 }
 
 /**
- * Returns the earliest expiry among the issuers of the chain's first certificate, up to the root. A CA that is not
- * among these issuers does not count, such as the old CA during a rotation. If a CA was reissued with the same key, its
- * later expiry counts.
+ * Returns the earliest expiry among the issuers of the chain's first certificate, up to the root. Other CAs in the CA
+ * file, such as the old CA during a rotation, do not count. If a CA was reissued with the same key, its later expiry
+ * counts.
  */
 function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): number {
   const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
@@ -142,7 +142,10 @@ export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certi
   return issuers.filter(({ ca }) => ca);
 }
 
-/** True if a certificate that a handshake has verified still chains to one of the CAs, through `intermediates`. */
+/**
+ * True if the certificate still chains to one of the current CAs, through `intermediates`. A handshake must have
+ * verified the certificate before.
+ */
 export function isTrusted(
   { raw }: { readonly raw: Buffer },
   intermediates: readonly X509Certificate[],

@@ -20,9 +20,13 @@ const FORBIDDEN_MODE = 0o027;
 
 /** Callers by the hash of their token. */
 export type TokenTable = ReadonlyMap<string, Caller>;
+/** The tokens from the token file, which is reloaded when it changes. */
 export type Tokens = WatchedFiles<"tokenFile", TokenTable>;
 
-/** Reads the file immediately. Throws DL_ERR_INVALID_CONFIG, which names the line and what is expected. */
+/**
+ * Reads the token file immediately, and returns an object that can reload it when it changes. Throws
+ * DL_ERR_INVALID_CONFIG, which names the line and what is expected.
+ */
 export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
   const make = ({ tokenFile: file }: WatchedFileContents<"tokenFile">): TokenTable => {
     if (file === undefined) {

@@ -17,10 +17,12 @@ const POLL_MS = 10_000;
 const METRIC = "drumline_access_files_refused";
 const HELP = "1 while changed certificate or token files are unusable, so their previous contents remain in use";
 
+/** The part of an Env that is needed to watch certificate and token files. */
 export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
 
 /** File paths by the name of their option; undefined if an option is not given. */
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
+/** The contents of the watched files, by the name of their option; undefined for a file that is absent. */
 export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
 
 /** The content and permissions of a file at the time when it was read. */
@@ -30,6 +32,7 @@ export interface FileState {
   readonly mode: number;
 }
 
+/** Options of `WatchedFiles`: which files to watch, and how to create the value from them. */
 export interface WatchOptions<Name extends string, T> {
   /** What the files hold, for messages and as the label of the metric. */
   readonly kind: "certificates" | "tokens";
@@ -46,6 +49,7 @@ export interface WatchOptions<Name extends string, T> {
   readonly onPoll?: (current: T) => void;
 }
 
+/** A value that is created from files, and created again when polling finds that the files have changed. */
 export class WatchedFiles<Name extends string, T> {
   readonly #options: WatchOptions<Name, T>;
   readonly #names: readonly Name[];

@@ -6,6 +6,7 @@ import { OpError } from "../errors.js";
 import type { HostId, TimeMs } from "./ids.js";
 
 export type AcceptedWrites = "all" | WriteRefusal["accepts"];
+/** The resource that is full when a replica refuses writes. */
 export type RefusalCause = WriteRefusal["cause"];
 
 export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "memory"];
@@ -34,13 +35,19 @@ export interface CallDeadline {
 /** Tells which writes a shard accepts. The code that runs objects checks it before it calls application code. */
 export interface ShardCapacity {
   accepts(): AcceptedWrites;
-  /** Returns the error for a write that is not accepted. A leader also looks for a voter with free capacity. */
+  /**
+   * Returns the error for a write that is not accepted. On a leader, this also starts a search for a voter with free
+   * capacity.
+   */
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
   hasRoom(bytes: number): boolean;
   /** False while the log is so busy that a write of this size must wait before it is appended. */
   fitsInLog(call: CallDeadline, bytes: number, nowMs: TimeMs): boolean;
-  /** Makes `fitsInLog` count outcomes that are about to be proposed. A negative size takes them back. */
+  /**
+   * Reserves log space for outcomes that are about to be proposed, so that `fitsInLog` counts them. A negative size
+   * releases the reservation.
+   */
   reserveLog(bytes: number): void;
   /** Calls `resume` whenever capacity may have been freed, until it returns false. */
   wait(resume: () => boolean): void;
@@ -78,8 +85,8 @@ export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
 
 /**
- * The optional methods with which a state machine supports accepting only deletions. Custom state machines have
- * neither.
+ * The optional methods that let a shard accept only deletions while its host is short of disk or memory. Custom state
+ * machines have neither.
  */
 export interface DeletionAwareStateMachine {
   [ONLY_DELETES]?(command: Uint8Array): boolean;

@@ -19,7 +19,7 @@ const PAGE_BYTES = 4_096;
 /** The overhead of a record in its page, besides key and value. */
 const RECORD_BYTES = 32;
 
-/** One on-disk store's account in the host's `UncommittedChangeBudget`. */
+/** The handle through which one on-disk store reports its memory use to the host's `UncommittedChangeBudget`. */
 export interface ChangeAccount {
   /**
    * Records the size of the store's uncommitted changes, and returns it as a fraction of the store's share. At 1 or

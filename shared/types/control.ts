@@ -39,8 +39,8 @@ export interface ClusterInfo {
   /** `index:hash` of the state. Empty if the state machine has no hash, and in reports to masters. */
   readonly stateHash: string;
   /**
-   * What the replica is waiting for: permission to take part in its shard after a start, votes or entries, or a leader.
-   * Empty if it is not waiting.
+   * What the replica is waiting for. That can be permission to take part in its shard (after a start), votes or
+   * entries, or a leader. Empty if it is not waiting.
    */
   readonly waiting: string;
   /**
@@ -159,8 +159,8 @@ export interface ShardLoad {
 }
 
 /**
- * The figures, besides its size, that determine how long a shard's split pauses it and how much capacity the split
- * needs.
+ * The figures that, together with a shard's size, determine the cost of splitting it: how long the split pauses the
+ * shard, and how much capacity the split needs.
  */
 export type SplitLoad = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
 
@@ -170,6 +170,7 @@ export interface LogEnd {
   readonly term: Term;
 }
 
+/** The replication progress of one member, as its leader sees it. */
 export interface MemberProgress {
   readonly replicaId: ReplicaId;
   readonly match: Index;
@@ -213,8 +214,8 @@ export interface PeerContact {
 }
 
 /**
- * A host from which the reporting host receives no messages, although it has members of shards that the reporting host
- * leads.
+ * A host from which the reporting host receives no messages. Messages are expected, because that host has members of
+ * shards that the reporting host leads.
  */
 export interface SilentPeer {
   readonly target: Target;
@@ -231,7 +232,7 @@ export interface NodeHostInfo {
   readonly incarnation: Incarnation;
   /** Number of this report, counted from 1 for each incarnation. */
   readonly sequence: number;
-  /** Unused: always 0 and "". Changes since the last report are sent as a HostDelta. */
+  /** Unused: always 0 and "". Changes since the last report are sent as a HostDelta instead. */
   readonly stateVersion: number;
   readonly digest: string;
   readonly raftAddress: string;
@@ -299,12 +300,15 @@ export interface CertificateExpiry {
 }
 
 /**
- * The changes since the host's last report, for masters that accept deltas. Deltas keep the regular reports of a host
- * with a thousand replicas small. The masters compare the checksums in `sums` with their own, and request the rows
- * whose changes were lost.
+ * The changes since the host's last report, for masters that accept such partial reports (deltas). Deltas keep the
+ * regular reports of a host with a thousand replicas small. The masters compare the checksums in `sums` with their own,
+ * and request the rows whose changes were lost.
  */
 export interface HostDelta {
-  /** Like a full report, but `clusterInfo` has only the replicas that have changed, and all replicas in `buckets`. */
+  /**
+   * Like a full report, but `clusterInfo` is partial. It has the replicas that have changed, plus all replicas of the
+   * groups of shards that `buckets` names.
+   */
   readonly info: NodeHostInfo;
   /** Replicas that were reported before and are gone. */
   readonly gone: readonly LogInfo[];
@@ -313,12 +317,13 @@ export interface HostDelta {
    * that was reported earlier in these buckets is gone.
    */
   readonly buckets: readonly number[];
-  /** For each bucket, the checksum of its replicas' rows as they were last reported. */
+  /** For each bucket (group of shards), the checksum of its replicas' statuses as they were last reported. */
   readonly sums: readonly number[];
   /** The checksum of the list of all replicas with data on this host, whether or not this report lists them. */
   readonly logSum: number;
 }
 
+/** A host's load and resource use, as it reports them to the masters. */
 export interface HostLoad {
   readonly replicas: number;
   readonly leaders: number;
@@ -403,12 +408,13 @@ export interface RequestFence {
 }
 
 /**
- * The `controlLevel` that hosts of this version report, as do all older versions that may run alongside it. It tells
- * the masters which kinds of requests a host understands. A host cannot decode an unknown kind, so each new kind needs
- * a new level, and masters must send it only to hosts that report that level.
+ * Tells the masters which kinds of requests a host understands. Hosts of this version report this value as
+ * `controlLevel`, and so do all older versions that may run alongside it. A host cannot decode an unknown kind, so each
+ * new kind needs a new level, and masters must send it only to hosts that report that level.
  */
 export const CONTROL_LEVEL = 5;
 
+/** What a master asks a host to do with a replica. */
 export type HostAction =
   /** First start of an initial member. */
   | {
@@ -429,7 +435,7 @@ export type HostAction =
   | { readonly kind: "joinWitness"; readonly replicaId: ReplicaId; readonly settings: ReplicaSettings }
   /**
    * Recovers from a loss of quorum: the replica becomes the only member, with lineage + 1. The request is refused if
-   * the replica's log does not end at `logEnd`, because that shows that the shard has had a quorum again.
+   * the replica's log does not end at `logEnd`, because a changed log shows that the shard has had a quorum again.
    */
   | {
       readonly kind: "goOnAlone";
@@ -457,9 +463,9 @@ export type HostAction =
       readonly children: readonly ChildSlots[];
     }
   /**
-   * Creates this host's replicas of the new shards of a split, from its replica of the original shard, which is in the
-   * phase "sealed" and no longer changes. The request's shard id and `replicaId` name the first new shard, so that
-   * requests to the original shard do not wait behind this request.
+   * Creates this host's replicas of the new shards of a split, from its replica of the original shard. That replica is
+   * in the phase "sealed", and no longer changes. The request's shard id and `replicaId` name the first new shard
+   * instead of the original shard, so that requests to the original shard do not wait behind this request.
    */
   | {
       readonly kind: "createChildren";
@@ -524,6 +530,7 @@ export interface HostResult {
   readonly detail: string;
 }
 
+/** Why the masters refuse a host's report: its data directory is outdated or cloned, or the host was removed. */
 export interface ReportRefusal {
   /** DL_ERR_DATA_STALE, DL_ERR_HOST_CLONED or DL_ERR_HOST_REMOVED. */
   readonly code: string;
@@ -542,7 +549,7 @@ export interface ReportReply {
   readonly requests: readonly HostRequest[];
   /** Set if the masters know that the reporting directory is an old copy, or in use twice. */
   readonly refusal: ReportRefusal | undefined;
-  /** The buckets (see report-sums.ts) for which the next report must list every replica. */
+  /** The buckets (groups of shards, see report-sums.ts) for which the next report must list every replica. */
   readonly pullBuckets: readonly number[];
   /** True if the next report must be a full report instead of a delta. */
   readonly pullAll: boolean;
@@ -632,7 +639,9 @@ export interface RegistryShard {
    * The range of slots (keys are hashed to slots) that the shard serves. Absent if the shard belongs to no keyspace.
    */
   readonly slots?: ShardSlots;
-  /** Set instead of `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see it. */
+  /**
+   * Set instead of `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see this field.
+   */
   readonly copySlots?: ShardSlots;
   /**
    * Set instead of `slots` after the shard was split: the slots that it used to have. The shard forwards calls to the

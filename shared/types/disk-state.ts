@@ -2,7 +2,8 @@
 import { LIMITS } from "../limits.js";
 
 /**
- * Returns the size of one part of the disk reserve: `shareBytes`, but at least 2 MiB and otherwise at most `bytesMax`.
+ * Returns the size of one part of the disk reserve: `shareBytes`, capped at `bytesMax`. The result is at least 2 MiB,
+ * even if `bytesMax` is lower.
  */
 export function clampReserveBytes(shareBytes: number, bytesMax: number): number {
   return Math.max(2 * 1024 * 1024, Math.min(bytesMax, Math.floor(shareBytes)));
@@ -23,6 +24,7 @@ export function reservedFreeBytes(sizeBytes: number): number {
  */
 export type ReserveState = "whole" | "inUse" | "low";
 
+/** The free space on a host's disks, and the state of its disk reserve. */
 export interface DiskState {
   readonly reserve: ReserveState;
   /** Free bytes on the disk of the data directory, not counting the reserve. */

@@ -34,6 +34,7 @@ const PAGE = { bytes: 257_500, objectBytes: 128 * 1024 };
 /** Objects up to this size waste less than 2 % of a V8 page, which is ignored. */
 const GAPLESS_BYTES = 4 * 1024;
 
+/** The memory that some data takes: in the heap, in gaps of heap pages, and outside the heap. */
 export interface MemoryUse {
   readonly heapBytes: number;
   /**
@@ -85,7 +86,7 @@ export function cacheOf(machine: MemoryReportingStateMachine | undefined): Decod
   return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }
 
-/** For example "109 of 128 MiB", in the unit of `--max-old-space-size`. */
+/** Formats heap use and limit, for example "109 of 128 MiB", in the unit of `--max-old-space-size`. */
 export function heapText(liveBytes: number, limitBytes: number): string {
   return `${Math.round(liveBytes / 2 ** 20)} of ${Math.round(limitBytes / 2 ** 20)} MiB`;
 }

@@ -32,12 +32,14 @@ export interface Membership {
 }
 
 /**
- * `addVoter` promotes an existing non-voting member and keeps its target. `addNonVoting` with `bootstrap` adds a future
- * voter: the leader promotes it when it has caught up. `shrink` makes `replicaId` the only member and raises the
- * lineage; a `shrink` is never proposed, but written offline after a loss of quorum (nodehost/tools/shrink.ts).
+ * The kinds of membership change. `addVoter` promotes an existing non-voting member and keeps its target (address).
+ * `addNonVoting` with `bootstrap` adds a future voter: the leader promotes it when it has caught up. `shrink` makes
+ * `replicaId` the only member and raises the lineage. A `shrink` is never proposed, but written offline after a loss of
+ * quorum (nodehost/tools/shrink.ts).
  */
 export type ConfigChangeKind = "addVoter" | "addNonVoting" | "addWitness" | "remove" | "shrink";
 
+/** One change of a shard's membership, as it is proposed and stored in a log entry. */
 export interface ConfigChange {
   readonly kind: ConfigChangeKind;
   readonly replicaId: ReplicaId;
@@ -53,9 +55,10 @@ export interface ConfigChange {
 }
 
 /**
- * An empty member list that all memberships share to save memory, because a host may have tens of thousands of them.
+ * An empty member list that all memberships share. This saves memory on a host with tens of thousands of memberships.
  */
 export const NO_MEMBERS: ReadonlyMap<ReplicaId, Target> = new Map();
+/** An empty set of removed replica ids that all memberships share, like `NO_MEMBERS`. */
 export const NO_REMOVED: ReadonlySet<ReplicaId> = new Set();
 
 export function emptyMembership(): Membership {
@@ -81,6 +84,7 @@ export function roleOf(m: Membership, id: ReplicaId): Role | undefined {
   return undefined;
 }
 
+/** Returns the address of a member, or undefined if the replica is not a member. */
 export function targetOf(m: Membership, id: ReplicaId): Target | undefined {
   return m.voters.get(id) ?? m.nonVotings.get(id) ?? m.witnesses.get(id);
 }

@@ -19,8 +19,8 @@ export const DURATION_BOUNDS_MS: readonly number[] = [0.1, 0.25, 0.5, 1, 2.5, 5,
 export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as const;
 
 /**
- * Maximum number of rows of each kind that a host has in its reports and metrics. Further rows are summed up in one row
- * named `OTHER_ROW_NAME`.
+ * Maximum number of rows of statistics of each kind, such as one row per method, in a host's reports and metrics.
+ * Further rows are summed up in one row named `OTHER_ROW_NAME`.
  */
 export const OBJECT_ROWS_MAX = 500;
 /** The name of the row that sums up all rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
@@ -28,8 +28,8 @@ export const OTHER_ROW_NAME = "(other)";
 export const REPORTED_KEYSPACES_MAX = 256;
 
 /**
- * While a shard's clock is ahead of the hosts' clocks, it advances at this fraction of real time, so that they catch
- * up.
+ * While a shard's clock is ahead of the hosts' clocks, the shard's clock advances at this fraction of real time, so
+ * that the hosts' clocks catch up.
  */
 export const AHEAD_CLOCK_RATE = 0.9;
 
@@ -57,7 +57,7 @@ export interface RunCounts {
   readonly durations: number[];
 }
 
-/** Alarms or messages of one method whose last run has thrown. */
+/** Counts, for one method, the alarms or messages whose last run has thrown. */
 export interface FailingCounts {
   count: number;
   /** How many of these tasks have crashed hosts, and so are not retried automatically. */
@@ -87,7 +87,10 @@ export interface KeyspaceReport {
   /** Effects that have not finished. */
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
-  /** Listed effects that have failed permanently without a `failed` handler. Absent if there are none. */
+  /**
+   * Counts of the effects that have failed permanently without a `failed` handler, and that their shards still list.
+   * Absent if there are none.
+   */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;
@@ -97,7 +100,8 @@ export interface KeyspaceReport {
   /** Number of objects that refuse calls because a newer version has changed them. Absent if there are none. */
   readonly newer?: number;
   /**
-   * The name of the fullest budget of any shard: a key of `SHARD_BUDGETS`, or a name that a later version has added.
+   * Each shard has several size budgets. This is the name of the fullest budget of any shard: a key of `SHARD_BUDGETS`,
+   * or a name that a later version has added.
    */
   readonly budget: string;
   readonly budgetPercent: number;

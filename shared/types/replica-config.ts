@@ -43,7 +43,7 @@ export interface ReplicaConfig {
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
   readonly snapshotEntries?: number;
-  /** Number of entries that a snapshot covers and that stay in the log for slow followers. Default 1,000. */
+  /** Number of entries that stay in the log for slow followers, although a snapshot covers them. Default 1,000. */
   readonly compactionOverhead?: number;
   /**
    * Compression of the snapshots that this replica creates, when it stores, sends and exports them. It saves disk space

@@ -5,8 +5,8 @@
 import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 
 /**
- * A member that lags by at most this many entries counts as following closely. Masters accept a larger lag for a member
- * that has caught up.
+ * A member that lags by at most this many entries counts as following closely. The masters' own limit for counting a
+ * member as caught up is larger.
  */
 const CLOSE_ENTRIES = 500;
 
@@ -30,7 +30,7 @@ export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: num
     was.waiting === row.waiting &&
     isSameOutsideChecksums(was, row) &&
     was.app === row.app &&
-    // Lineage and config change index identify the members, so only presence is compared.
+    // Equal lineage and config change index mean equal members, so compare only whether the membership is present.
     (was.membership === undefined) === (row.membership === undefined) &&
     isSameEnd(was, row) &&
     isSameProgress(was, row, heardMs)
@@ -38,7 +38,8 @@ export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: num
 }
 
 /**
- * Compares the fields that the checksums in report-sums.ts omit, because masters of earlier versions do not know them.
+ * True if two statuses of a replica agree in the fields that the report checksums (report-sums.ts) omit. The checksums
+ * omit these fields because masters of earlier versions do not know them.
  */
 export function isSameOutsideChecksums(was: ClusterInfo, row: ClusterInfo): boolean {
   return (

@@ -8,6 +8,7 @@ import type { ShardId } from "./ids.js";
 
 export const REPORT_BUCKETS = 64;
 
+/** Returns the bucket of a shard: which of the 64 groups it belongs to for the checksums of hosts' reports. */
 export function bucketOf(shardId: ShardId): number {
   return Math.imul(shardId, 0x9e3779b1) >>> 26;
 }
@@ -42,7 +43,7 @@ function rowHash(row: ClusterInfo): number {
   return hash >>> 0;
 }
 
-/** The bucket checksums of one host's report. */
+/** The checksums of one host's report: one for each bucket, which is a group of shards. */
 export class ReportSums {
   readonly #sums = new Uint32Array(REPORT_BUCKETS);
 

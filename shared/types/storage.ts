@@ -31,6 +31,7 @@ export interface SizedStateMachine {
   [REPLAY_BYTES]?(): number;
 }
 
+/** Tells from an app's name where its shards keep their objects: on disk if the name ends with ":disk". */
 export function storageOf(app: string): ObjectStorage {
   return app.endsWith(DISK_SUFFIX) ? "disk" : "memory";
 }
@@ -52,8 +53,8 @@ export function appNameForStorage(app: string, storage: unknown): string {
 }
 
 /**
- * Holds the resources that all on-disk stores of one host share. The first store creates them, because the engine does
- * not depend on LMDB.
+ * Holds the resources that all on-disk stores of one host share. The host's engine does not depend on LMDB, so it
+ * provides only this empty holder, and the first store creates the resources.
  */
 export interface SharedStoreResources {
   resources?: object;

@@ -76,9 +76,9 @@ export class CallMemory {
   }
 
   /**
-   * True if the connection's unread answers already exceed its share of the memory. The new answer of `bytes` counts
-   * only when all memory is used, because dropping a finished answer is worse than refusing a call. Only
-   * CallMemoryAccount may call this.
+   * True if the connection's unread answers already exceed its share of the memory. The new answer, of size `bytes`, is
+   * added to them only if all memory is used. This check is lenient because dropping a finished answer is worse than
+   * refusing a call. Only CallMemoryAccount may call this.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
@@ -119,7 +119,7 @@ export class CallMemory {
   }
 }
 
-/** Memory use of one call. */
+/** Tracks the memory that one gRPC call uses for its request and its answer, against the limits of `CallMemory`. */
 export class CallMemoryAccount {
   readonly #memory: CallMemory;
   readonly #connection: Connection;
@@ -166,8 +166,9 @@ export class CallMemoryAccount {
   }
 
   /**
-   * For callers that run the steps of `lookUp` themselves for many queries: await this until it is undefined, then call
-   * `beginLookUp` and `endLookUp` around each query.
+   * A promise to await before the next query, or undefined if a query may run now. It is for callers that run the steps
+   * of `lookUp` themselves for many queries: await it until it is undefined, then call `beginLookUp` and `endLookUp`
+   * around each query.
    */
   get nextTurn(): Promise<void> | undefined {
     return this.#memory.nextTurn;

@@ -9,12 +9,19 @@ import { type Decodable, decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
+/** One call on the `Calls` stream, as it is sent. */
 export type CallSent = drumline.v1.Call.$Properties;
+/** One call on the `Calls` stream, as it is received. */
 export type CallGot = drumline.v1.Call.$Properties;
+/** An object call that one host forwards to another, as it is sent. */
 export type ForwardSent = drumline.v1.ForwardRequest.$Properties;
+/** A packed block of object calls, as it is sent. */
 export type BlockSent = drumline.v1.ObjectBlockRequest.$Properties;
+/** One message of a client on the `Calls` stream, as it is sent. */
 export type CallsRequestSent = drumline.v1.CallsRequest.$Properties;
+/** One message of a host on the `Calls` stream, as it is sent. */
 export type CallsReplySent = drumline.v1.CallsReply.$Properties;
+/** The answer to one call on the `Calls` stream, as it is sent. */
 export type AnswerSent = drumline.v1.Answer.$Properties;
 
 /** Metadata key with the id of the deployment that the caller intends to reach. */

@@ -13,7 +13,7 @@ export const CHANNEL_OPTIONS = {
   ...GRPC_OPTIONS,
   // grpc-js reads this only in clients. CallLimits sets the window of servers.
   "grpc-node.flow_control_window": LIMITS.flowWindowBytes,
-  // Otherwise grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.
+  // Without this option, grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.
   "grpc.enable_http_proxy": 0,
   // Detects within 20 s that the other side has disappeared, also while there are no calls.
   "grpc.keepalive_time_ms": 10_000,

@@ -9,28 +9,28 @@ import { isSafeUint } from "../types/ids.js";
 
 type Maybe<T> = T | null | undefined;
 
-/** An integer from 0 to 2^53 − 1; 0 if absent. */
+/** Validates an integer from 0 to 2^53 − 1, and returns it; 0 if it is absent. */
 export function uint(value: Maybe<number>, what: string): number {
   const checked = value ?? 0;
   if (!isSafeUint(checked)) throw new MalformedError(`${what} is ${checked}, expected 0 to 2^53 - 1`);
   return checked;
 }
 
-/** An integer from 1 to 2^53 − 1. */
+/** Validates a required integer from 1 to 2^53 − 1, and returns it. */
 export function positive(value: Maybe<number>, what: string): number {
   const checked = uint(value, what);
   if (checked === 0) throw new MalformedError(`${what} is missing or 0`);
   return checked;
 }
 
-/** A required id, name or address. */
+/** Validates a required id, name or address, and returns it. */
 export function name(value: Maybe<string>, what: string): string {
   const checked = optionalName(value, what);
   if (checked === "") throw new MalformedError(`${what} is missing`);
   return checked;
 }
 
-/** An id, name or address; "" if absent. */
+/** Validates an id, name or address, and returns it; "" if it is absent. */
 export function optionalName(value: Maybe<string>, what: string): string {
   return bounded(value ?? "", LIMITS.wireNameCharsMax, what);
 }
@@ -66,7 +66,7 @@ export function present<T>(value: Maybe<T>, what: string): T {
 
 const NONCE = /^[0-9a-f]{16}$/;
 
-/** 8 bytes as hexadecimal digits. */
+/** Validates a string of 8 bytes as 16 hexadecimal digits, and returns it. */
 export function hex8(value: Maybe<string>, what: string): string {
   if (!NONCE.test(value ?? "")) throw new MalformedError(`${what} is not 16 hexadecimal digits`);
   return value ?? "";

@@ -11,6 +11,7 @@ import { decodeMessage } from "./safe-reader.js";
 const v1 = drumline.v1;
 const REPLY_SUBJECT = /^drumline\.discover\.[0-9a-f]{16}$/;
 
+/** A host's request on NATS for its deployment id or for the leading master. */
 export interface DiscoverRequest {
   readonly hostId: string;
   readonly replyTo: string;
@@ -36,11 +37,15 @@ export function encodeDiscoverReply({ deploymentId, masters, takesDeltas }: Disc
   return v1.DiscoverReply.encode({ deploymentId, masters: [...masters], takesDeltas }).finish();
 }
 
+/** A master's answer to a `DiscoverRequest`. */
 export interface DiscoverReply {
   readonly deploymentId: number;
   /** Addresses of the masters' gRPC API. */
   readonly masters: readonly string[];
-  /** True if the master accepts delta reports. If false, the host must send a full report. */
+  /**
+   * True if the master accepts delta reports, which list only what has changed. If false, the host must send a full
+   * report.
+   */
   readonly takesDeltas: boolean;
 }
 

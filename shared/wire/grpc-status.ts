@@ -117,6 +117,7 @@ export function opErrorOf(error: ServiceError): OpError {
 
 type ErrorOnWire = drumline.v1.ErrorDetail.$Properties;
 
+/** Converts a received error, as `errorToWire` produces it, to an OpError. */
 export function errorFromWire(received: ErrorOnWire, cause?: unknown): OpError {
   const { code = "", detail } = received;
   const outcome = outcomeFrom(received.outcome ?? "");

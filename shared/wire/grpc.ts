@@ -185,6 +185,7 @@ export const MASTER_SERVICE = {
   }),
 };
 
+/** What the handler of a gRPC call gets besides the request. */
 export interface CallContext {
   /** Aborts when the caller cancels, or when its deadline has passed. */
   readonly signal: AbortSignal;
@@ -247,7 +248,7 @@ function serveUnary(handler: AnyHandler, parts: MethodParts): handleUnaryCall<un
   const { failed, onThrow, encode, limits } = parts;
   return (call, callback) => {
     const context = contextOf(call, limits);
-    // The call was refused while its request was still arriving.
+    // Skip the handler if the call was already refused while its request was still arriving.
     if (context.bytes.isEnded) return;
     const answer = async (): Promise<Buffer> => {
       const reply = encode(await (handler(call.request, context) as Promise<unknown>));
@@ -268,8 +269,8 @@ function serveStream(handler: AnyHandler, parts: MethodParts): handleServerStrea
   return (call) => {
     const context = contextOf(call, limits);
     const { signal, bytes } = context;
-    // This is not a `for await` loop, because its variable would keep the last reply in memory while the stream is
-    // idle.
+    // The replies are not read with `for await`, because the loop variable would keep the last reply in memory while
+    // the stream is idle.
     const sendNext = async (replies: AsyncIterator<unknown>): Promise<boolean> => {
       const next = await replies.next();
       if (next.done === true || signal.aborted) return false;
@@ -332,6 +333,7 @@ function contextOf(
   return { signal: abort.signal, metadata, bytes: limits?.of(metadata) ?? new CallMemory().begin(call) };
 }
 
+/** The timeout, abort signal and metadata of an outgoing gRPC call. */
 export interface CallOptions {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal;

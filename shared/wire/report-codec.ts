@@ -49,6 +49,7 @@ export function hostIdOfReport(bytes: Uint8Array): string {
   return name(decodeMessage(v1.NodeHostInfo, splitMessage(bytes, ROWS_FIELD).rest).hostId, "hostId");
 }
 
+/** Like `hostIdOfReport`, for an encoded delta: a report that lists only what has changed. */
 export function hostIdOfDelta(bytes: Uint8Array): string {
   const [info] = splitMessage(bytes, INFO_FIELD).parts;
   return hostIdOfReport(info ?? new Uint8Array());
@@ -193,7 +194,7 @@ export function decodeHostDelta(bytes: Uint8Array): HostDelta {
   };
 }
 
-/** Validates bucket numbers: in range, and without duplicates. */
+/** Validates the numbers of report buckets (groups of shards): they must be in range, and without duplicates. */
 export function bucketsFromWire(buckets: readonly number[]): number[] {
   const seen = new Set(buckets);
   const wrong = buckets.find((bucket) => !(bucket < REPORT_BUCKETS));

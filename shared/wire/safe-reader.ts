@@ -32,7 +32,7 @@ function readSafeUint64(this: Reader): number {
     const byte = this.pos < len ? buf[this.pos] : undefined;
     if (byte === undefined) throw new MalformedError("integer is cut off");
     this.pos += 1;
-    // Sums above 2^53 are inexact, but are never rounded to a safe integer.
+    // Sums above 2^53 are inexact, but are never rounded to a safe integer, so the check below still rejects them.
     value += (byte & 127) * factor;
     factor *= 128;
     if (byte >= 128) continue;

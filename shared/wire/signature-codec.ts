@@ -10,8 +10,9 @@ import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
+/** The signature of a control message between a host and the masters, with what is needed to verify it. */
 export interface ControlSignature {
-  /** The sender's certificate, then intermediate certificates. DER. */
+  /** The sender's certificate, then intermediate certificates, in DER encoding. */
   readonly certificates: readonly Uint8Array[];
   readonly signature: Uint8Array;
   /** A random id that the sending process chooses at each start. */

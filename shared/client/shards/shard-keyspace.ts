@@ -1,6 +1,6 @@
 /**
- * The keyspaces of a ShardClient: sends each call to the shard that has the slot of its key, and keeps the session pools
- * of those shards.
+ * The keyspaces of a ShardClient: sends each call to the shard that has its key, and keeps the session pools of those
+ * shards. Each key hashes to a slot, and each shard has a range of slots.
  *
  * Invariant: the shard of a key is looked up for every call, because a restore gives the slots to new shards while the
  * old ones may still answer.
@@ -43,7 +43,7 @@ import { SlotMap } from "./slot-map.js";
  */
 export interface ShardKeyspace {
   readonly name: string;
-  /** The current shards, in the order of their slots. A restore changes them. */
+  /** The current shards, in the order of their slots (the hash ranges of keys). A restore replaces them. */
   readonly shardIds: readonly ShardId[];
   /** The shard that has the key now. Do not cache the result: after a restore, the old shard may still be running. */
   shardOf(key: string): ShardId;
@@ -179,8 +179,8 @@ class RoutedKeyspace implements ShardKeyspace {
 
   close(): void {
     this.#slots.close();
-    // Closing a connection does not end its streams, so abort the watches. They try to reopen, and then fail with
-    // DL_ERR_CLOSED.
+    // Closing a connection does not end its streams, so abort the watches. An aborted watch tries to reopen as if its
+    // shard had moved, and that attempt fails with DL_ERR_CLOSED.
     for (const { moved } of this.#watches) moved.abort();
   }
 
@@ -267,8 +267,8 @@ class RoutedKeyspace implements ShardKeyspace {
   }
 
   /**
-   * Runs `wait` with a signal that aborts at the timeout. `wait` then rejects with the reason why the keyspace cannot
-   * be used.
+   * Runs `wait` with a signal that aborts at the timeout. When the signal aborts, `wait` rejects with an error that
+   * says why the keyspace cannot be used. So the caller gets that error, and not a bare timeout.
    */
   async #waitForRegistry<T>(
     options: ClientCallOptions | undefined,

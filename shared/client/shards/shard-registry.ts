@@ -57,7 +57,10 @@ export class ShardRegistry {
   #endPause: AbortController | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
-  /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
+  /**
+   * The hosts' wall clock minus this process's monotonic clock, so that `now()` plus this offset is the hosts' time.
+   * Until a host has sent its time, the local wall clock is used.
+   */
   #timeOffsetMs: number;
   #lastError: OpError;
   readonly #check = new OptionCheck("ShardRegistry");
@@ -190,7 +193,7 @@ export class ShardRegistry {
     return this.#table.changes;
   }
 
-  /** Records a leader that a host reported, which is newer than what the masters know. @internal */
+  /** Records a shard's leader as a host reported it. This information is newer than what the masters know. @internal */
   learnLeader(shardId: ShardId, leader: KnownLeader): void {
     if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
   }
@@ -266,8 +269,9 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#endPause = new AbortController();
       if (signal.aborted) return;
-      // Wait before the next search. Failing calls may need a newer registry, so they can end the longer pause
-      // (`hurry`), which leaves the same pause as between their retries.
+      // Wait before the next search. Two pauses run in parallel. Failing calls may need a newer registry, so they can
+      // end the second, longer pause (`hurry`). The first pause remains, and is the same as between the retries of a
+      // call.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),
@@ -302,8 +306,8 @@ export class ShardRegistry {
         connection.liveness.onHeard();
         this.#table.apply(change);
         if (change.timeMs) {
-          // The least delayed message gives the best estimate of the hosts' time. In a frozen process, a message can be
-          // delayed for hours.
+          // Keep the largest offset: it comes from the least delayed message, which gives the best estimate of the
+          // hosts' time. In a frozen process, a message can be delayed for hours.
           state.offsetMs = Math.max(state.offsetMs, change.timeMs - this.#env.now());
           this.#timeOffsetMs = state.offsetMs;
         }

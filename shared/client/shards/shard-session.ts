@@ -27,6 +27,7 @@ export interface SessionCalls {
   close(session: SessionState, limit: Limit, again: Again): Promise<void>;
 }
 
+/** A command together with the session state, including the series id, in which it is proposed and retried. */
 export interface SessionProposal {
   readonly session: SessionState;
   readonly command: Uint8Array;
@@ -40,7 +41,9 @@ export class ShardSession {
   readonly #calls: SessionCalls;
   /** The session state with the series id for the next proposal. Undefined if a new session must be opened first. */
   #session: SessionState | undefined;
-  /** A proposal with an unknown outcome that is neither retried nor given up. */
+  /**
+   * The last proposal, if its outcome is unknown. It stays here until a `retry` settles it or `propose` gives it up.
+   */
   #pending: SessionProposal | undefined;
   #last: Promise<unknown> = Promise.resolve();
   #closed = false;
@@ -165,7 +168,7 @@ export function proposeInSeries(
   });
 }
 
-/** True if the shard no longer knows what was applied in this session. */
+/** True if the error means that the shard no longer knows what was applied in this session. */
 export function isSessionGone(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE");
 }

@@ -16,7 +16,7 @@ import { retryPauseMs } from "../hosts/timing.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;
 
-/** A watch on one replica that has answered. */
+/** A watch that is open on one replica: the replica's first answer, and the generator of its further answers. */
 export interface OpenWatch {
   readonly values: AsyncGenerator<Value>;
   readonly first: IteratorResult<Value>;
@@ -32,11 +32,13 @@ export interface WatchCalls {
 }
 
 /**
- * After its host fell silent, a watch does not fail for this long, whatever its timeout. The outage may be in the
- * client's own network, and gRPC's keepalive would have kept the connection open that long.
+ * After its host fell silent, a watch keeps trying to reopen for this long before it fails, whatever its timeout. The
+ * outage may be in the client's own network. If the watch had stayed on its connection, gRPC's keepalive would have
+ * kept that connection open equally long.
  */
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
+/** Yields the values of a watched query whenever they change, and reopens the watch when its replica ends it. */
 export async function* watchShard({ env, open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
   const isAborted = (): boolean => signal?.aborted === true;
   let last: Value | undefined;
@@ -54,7 +56,7 @@ export async function* watchShard({ env, open, again }: WatchCalls, signal?: Abo
     } catch (error) {
       if (isAborted()) return;
       if (!isOpError(error) || !again(error) || (error.code === "DL_ERR_CLOSED" && watch === undefined)) throw error;
-      // `open` has already tried all hosts.
+      // If `open` itself failed, it has already tried all hosts, so give up unless an outage is being waited out.
       if (watch === undefined && env.now() >= outageEndMs) throw error;
       if (watch !== undefined && error instanceof SilentHostError) outageEndMs = env.now() + OUTAGE_MS;
     } finally {

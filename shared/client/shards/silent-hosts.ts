@@ -1,9 +1,10 @@
 /**
  * Tracks the hosts that stopped responding during one call to an object. A command that hangs or crashes its host would
- * do the same to the next host. So after `HOSTS_MAX` silent hosts, the call is retried only on these hosts, which may
- * come back, as after a power cut. A host is only slow, and does not count, if it answers the call late or with a
- * timeout error, or responds to other requests while the call is pending. A forwarded attempt counts for its target
- * host, because the forwarding host runs no application code.
+ * do the same to the next host. So once `HOSTS_MAX` hosts have fallen silent, the call goes to no further host. It is
+ * still retried on the silent hosts, because they may come back, as after a power cut. A slow host does not count as
+ * silent. A host is slow if it answers the call late or with a timeout error, or if it responds to other requests while
+ * the call is pending. A forwarded attempt counts for its target host, because the forwarding host runs no application
+ * code.
  */
 import { isOpError, OpError } from "../../errors.js";
 import { errorWithOutcome } from "../../wire/index.js";
@@ -11,14 +12,18 @@ import { SilenceError } from "../hosts/call-stream.js";
 
 const HOSTS_MAX = 2;
 
+/** Records which hosts stopped responding during one call, and limits the hosts on which the call is retried. */
 export class SilentHosts {
   /** The hosts that have not answered an attempt, and the errors of these attempts. */
   readonly #silent = new Map<string, OpError>();
-  /** Silent hosts that lost their connection. The command may have crashed them, so later answers prove nothing. */
+  /**
+   * Silent hosts that lost their connection. The command may have crashed them, so they count as silent even if they
+   * answer a later attempt.
+   */
   readonly #ended = new Set<string>();
   /**
-   * True if an attempt may have been applied. Abandoned attempts are tracked separately in `#abandoned`, because their
-   * hosts can still answer that they had no effect.
+   * True if an attempt may have been applied. Attempts that the client abandoned because their host was silent are
+   * tracked separately in `#abandoned`. Their hosts can still answer late that the attempt had no effect.
    */
   #isUnknown = false;
   readonly #abandoned: SilenceError[] = [];
@@ -38,7 +43,8 @@ export class SilentHosts {
   }
 
   /**
-   * True if one more silent host would reach `HOSTS_MAX`, so that the call should only go to a host that answers pings.
+   * True if the host at `address` should answer a ping before it gets the call. That is the case when another host is
+   * already silent, because one more silent host would reach `HOSTS_MAX`.
    */
   needsCheck(address: string): boolean {
     return this.#silent.size > 0 && !this.#silent.has(address);
@@ -70,7 +76,7 @@ export class SilentHosts {
     if (!isUnknown) return (error.code === "DL_ERR_NOT_LEADER" && this.#abandoned.at(-1)?.lateRejection) || error;
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");
-    // The last error often only says that a host is not the leader.
+    // Name the silent hosts instead of passing on the last error, which often only says that a host is not the leader.
     const what = `${this.#unresponsive().join(" and ")} fell silent during this call, which may be the reason`;
     return new OpError("DL_ERR_UNREACHABLE", what, { outcome: "unknown" });
   }

@@ -18,8 +18,12 @@ type Slots = Float64Array;
 
 type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
 
+/** Tells which shard has each slot of a keyspace, and keeps this up to date from the registry. */
 export class SlotMap {
-  /** Called when other shards take over the name of the wanted keyspace, as when a restored keyspace is promoted. */
+  /**
+   * Called when the name of this map's keyspace (`keyspace`) passes to other shards. That happens, for example, when a
+   * keyspace that was restored from a backup is promoted to replace the original.
+   */
   onPromotion: (() => void) | undefined;
   /** Called after each batch of changes of the registry. */
   onChange: (() => void) | undefined;
@@ -58,7 +62,9 @@ export class SlotMap {
     void this.#follow();
   }
 
-  /** The name of the wanted keyspace; undefined until the default one is known. */
+  /**
+   * The name of the keyspace that this map is for. If none was given, it is undefined until the default one is known.
+   */
   get keyspace(): string | undefined {
     return this.#wanted;
   }
@@ -86,7 +92,7 @@ export class SlotMap {
   beside(shardId: ShardId, slot: number): ShardId | undefined {
     const target = this.#byShard.get(shardId)?.[slot] || undefined;
     // When a keyspace has taken over the name of a deleted keyspace, the table briefly contains shards of both
-    // keyspaces.
+    // keyspaces. So return the target only if it belongs to the same keyspace as `shardId`.
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
 
@@ -96,7 +102,7 @@ export class SlotMap {
    */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
-  /** True if the shard was split, so that `locate` names a successor, which continues the shard's history. */
+  /** True if the shard was split. `locate` then returns one of the new shards, which continues the shard's history. */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
   /**
@@ -241,7 +247,7 @@ export class SlotMap {
       this.#isCurrent = true;
       this.#creating = change.creatingKeyspaces ?? [];
       this.#isComplete ||= isComplete;
-      // A keyspace that is created later must not break a client that found only one.
+      // Choose the keyspace only once, so that a second keyspace that is created later does not break this client.
       this.#wanted ??= change.defaultKeyspace;
       if (this.#wanted === undefined && this.#ordinaryKeyspaces().length === 1)
         [this.#wanted] = this.#ordinaryKeyspaces();
@@ -267,7 +273,8 @@ export class SlotMap {
 
   /**
    * Assigns the slots of all current shards again, after a shard is reported as split. A lagging host can for a while
-   * report the split parent as the owner of its former slots, and the registry does not report the children again.
+   * report the split parent as the owner of its former slots, which overwrites the children in this map. The registry
+   * does not report the children again, so their slots must be refilled here.
    */
   #refillAll(): void {
     for (const shardId of this.#owners.keys()) this.#fill(shardId);
@@ -286,8 +293,8 @@ export class SlotMap {
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
     if (own === undefined) this.#owners.delete(shardId);
-    // Record the former range of a split shard, too. A host that has started since the split needs it to find the child
-    // shards of its replica of the parent.
+    // Record the former range of a split shard, too. A host that has started since the split may still have a replica
+    // of the parent, and needs this range to find the child shards.
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;

@@ -28,16 +28,17 @@ export interface TimedCall {
   readonly endMs: number;
 }
 
+/** A browser client's unanswered calls to one object. It estimates their wait, and rejects calls that would be late. */
 export class Backlog<Call extends TimedCall> {
   readonly object: string;
   readonly #calls = new Set<Call>();
   /** The number of calls of each method, so that the cost of a long backlog is cheap to compute. */
   readonly #counts = new Map<string, number>();
-  /** The calls that the server counts as open. */
+  /** The calls that the web server counts as open: they were sent on this connection, and have no reply yet. */
   readonly sent = new Set<Call>();
   /**
-   * For each method: the latest intervals that preceded its replies, and their median, which is the estimated time per
-   * call. The estimate is 0 until enough intervals are measured.
+   * For each method: the time between each of its latest replies and the reply before it, and the median of these
+   * intervals. The median is the estimated time per call. The estimate is 0 until enough intervals are measured.
    */
   readonly #paces = new Map<string, { readonly intervals: readonly number[]; readonly ms: number }>();
   #repliedMs: number | undefined;
@@ -83,7 +84,10 @@ export class Backlog<Call extends TimedCall> {
     return isTooLong && this.#noteRejection(timeoutMs, nowMs);
   }
 
-  /** True if a waiting call would not be answered in time. Sending it would only turn a rejection into an unknown outcome. */
+  /**
+   * True if a waiting call would not be answered in time. It is better to reject it: once it is sent, its timeout has
+   * an unknown outcome.
+   */
   rejectsLate(call: Call, nowMs: number): boolean {
     const margin = this.#overload.covers(call.timeoutMs, nowMs) ? 2 : 1;
     const isLate = this.#hasLasted(nowMs) && nowMs + margin * this.#costOf([...this.sent, call]) >= call.endMs;

@@ -2,9 +2,9 @@
  * The open calls of a browser client. After a lost connection they are sent again, in order and under the same ids, and
  * the hosts apply each id once.
  *
- * Invariants: a call keeps its deadline `latestMs` unless its only attempt was certainly rejected, because the hosts
- * drop the stored answer at that time. `confirmed`, the id up to which the hosts may drop stored answers, never
- * includes a call that may be sent again.
+ * Invariants: a call keeps its deadline `latestMs` unless its only attempt was certainly rejected. The hosts drop the
+ * stored answer at that deadline, so a retry with a later deadline could run the command again. `confirmed` is the id
+ * up to which the hosts may drop stored answers, and never includes a call that may be sent again.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
@@ -22,8 +22,8 @@ import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
 /**
- * How often a call is sent again with a corrected deadline, after a shard has rejected the deadline and reported its
- * time. More than one correction is needed only if a clock jumps again during the call.
+ * The maximum number of times that a call is sent again with a corrected deadline, after a shard has rejected the
+ * deadline and reported its time. More than one correction is needed only if a clock jumps again during the call.
  */
 const CORRECTIONS_MAX = 3;
 /**
@@ -49,7 +49,7 @@ interface Call {
 /** Queues, sends and retries the calls of one browser client until each has a result. */
 export class Calls {
   readonly #link: Link;
-  /** The id of this client. Web pages without HTTPS have no `randomUUID`. */
+  /** The random id of this client. It does not come from `randomUUID`, which web pages without HTTPS lack. */
   readonly #page = crypto.getRandomValues(new Uint32Array(4)).join("-");
   /** The calls without a result, in the order of their ids. */
   readonly #open = new Map<number, Call>();
@@ -66,8 +66,8 @@ export class Calls {
   readonly #overload = new OverloadPeriod(0.5);
   #answers = 0;
   /**
-   * How many small calls may still overtake the waiting large calls. Together they get as much of the message rate
-   * limit as the last large call has used.
+   * How many small calls may still overtake the waiting large calls. For the rate limit, a large call counts as several
+   * messages. After each large call, as many small calls may overtake as it has cost in extra messages.
    */
   #passes = 0;
 
@@ -167,7 +167,10 @@ export class Calls {
     return true;
   }
 
-  /** The first small call that does not have to follow a large call to the same object. */
+  /**
+   * Returns the first waiting small call that may overtake. Calls to one object keep their order, so a call behind a
+   * large call to the same object may not.
+   */
   #firstSmall(): Call | undefined {
     const blocked = new Set<Backlog<Call>>();
     for (const call of this.#waiting) {

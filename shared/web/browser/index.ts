@@ -58,8 +58,9 @@ const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
  * the objects. It returns immediately, and calls wait for the connection.
  *
  * `url` is the `path` of `attach`, and may be relative to the page. If it is a function, it is called before each
- * attempt to connect, so its URL can carry a fresh token. It may be asynchronous, and is called once more before the
- * state becomes `refused`. Throws DL_ERR_INVALID_ARGUMENT.
+ * attempt to connect, so its URL can carry a fresh token. The function may be asynchronous. If the server refuses the
+ * login, the client calls the function and tries once more before its state becomes `refused`. Throws
+ * DL_ERR_INVALID_ARGUMENT.
  *
  * While a server renders the page, a client with a relative URL or an asynchronous function does not connect, and its
  * calls fail immediately.
@@ -90,7 +91,8 @@ export class BrowserClient {
   readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
   /**
-   * The id of the last call before `reconnect`, until the new connection is open. Later calls belong to the next login.
+   * The id of the last call that was made before `reconnect`. Later calls belong to the next login. The value is
+   * Infinity again once the new connection is open.
    */
   #lastIdOfLogin = Infinity;
   /** @internal */
@@ -211,9 +213,10 @@ export class BrowserClient {
   }
 
   /**
-   * Reconnects immediately, for example after a login. Handles, watches and `follow` loops continue, and so do open
-   * calls unless another user has logged in. Calls that you make afterwards belong to the new login. Watches and
-   * `follow` loops survive the state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
+   * Reconnects immediately, for example after a login. Handles, watches and `follow` loops continue. Open calls
+   * continue too, unless another user has logged in. Calls that you make afterwards belong to the new login. Watches
+   * and `follow` loops survive the state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after
+   * `close`.
    */
   reconnect(): void {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);

@@ -18,8 +18,9 @@ import {
 import { decodeEnvelope, encode } from "./values.js";
 
 /**
- * `connecting`: before the first connection, and after a lost one; calls wait. `refused`: the server does not know the
- * user; it lasts until `reconnect`. `closed`: the application has called `close`, which is final.
+ * The state of a browser client's connection. `connecting`: before the first connection, and after a lost one; calls
+ * wait. `refused`: the server does not know the user; it lasts until `reconnect`. `closed`: the application has called
+ * `close`, which is final.
  */
 export type ConnectionState = "connecting" | "open" | "refused" | "closed";
 
@@ -64,7 +65,10 @@ interface Browser {
 
 const BACKOFF_MS = 250;
 const BACKOFF_MAX_MS = 10_000;
-/** Only a connection that has lasted this long resets the backoff, because a server may close each one immediately. */
+/**
+ * Only a connection that has lasted this long resets the backoff. Otherwise the client would never back off from a
+ * server that closes each connection immediately.
+ */
 const STABLE_MS = 5_000;
 /**
  * The time limit for the server's first message, the `Welcome`. It is longer than the server waits for `authenticate`.
@@ -98,7 +102,10 @@ export class Link {
   /** The server's `Welcome` message on the current connection, or on the last connection. */
   welcome: Welcome | undefined;
   readonly #user: LinkDelegate;
-  /** The buffers of the large replies that are arriving in parts, by lane (see `Part` in protocol.ts). */
+  /**
+   * The buffers of the large replies that are arriving in parts, by the server's send queue (`lane` of `Part` in
+   * protocol.ts).
+   */
   readonly #wholes = new Map<number, Uint8Array>();
   /**
    * Identifies the current attempt to connect if its URL comes from an asynchronous address function, so that the
@@ -138,8 +145,8 @@ export class Link {
 
   /** Sends requests for as long as the rate allows. */
   flush(): void {
-    // Reconnect if the computer has been asleep. The connection is then probably dead, and `timeMs` is behind, so a
-    // call would get a deadline that may have passed when the call is sent again.
+    // Reconnect if the computer has been asleep. The connection is then probably dead, and `timeMs` is behind. A call
+    // would get its deadline from that stale time, and the deadline may have passed when the call is sent again.
     const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
     if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
     while (this.#allowance !== undefined && this.#pacing === undefined) {
@@ -226,7 +233,7 @@ export class Link {
       this.#open(url);
       return true;
     }
-    // A function may return the same promise again, so a derived promise identifies the attempt.
+    // The address function may return the same promise for several attempts, so a derived promise identifies this one.
     const asking: Promise<unknown> = Promise.resolve(url)
       .then((answer) => asking === this.#asking && this.#open(answer))
       .catch((error) => asking === this.#asking && this.#onLost(String(error)));

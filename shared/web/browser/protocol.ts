@@ -51,6 +51,7 @@ export interface CallRequest extends Invocation {
   readonly timeoutMs: number;
 }
 
+/** A browser client's request to watch a query. */
 export interface WatchRequest extends Invocation {
   readonly kind: "watch";
   readonly id: number;
@@ -95,7 +96,7 @@ export interface Welcome {
   readonly takesPings?: true;
 }
 
-/** The answer of a call or a watch. With `refusal`, `value` is the data of the refusal. */
+/** The server's message with the answer of a call or a watch. With `refusal`, `value` is the data of the refusal. */
 export interface Answer {
   readonly kind: "answer";
   readonly id: number;
@@ -105,8 +106,8 @@ export interface Answer {
 
 /**
  * A reply to `follow`. It has all rows after the reader's position up to the key `upTo`, as an encoded list of pairs of
- * a key and an encoded value. From version 0.5 on, a server answers each `follow` that it accepts, even if the list is
- * empty.
+ * a key and an encoded value. `born` identifies the collection (see `FollowPosition`). From version 0.5 on, a server
+ * answers each `follow` that it accepts, even if the list is empty.
  */
 export interface Rows {
   readonly kind: "rows";
@@ -121,7 +122,7 @@ export interface Rows {
   readonly object?: "exists" | "removed";
 }
 
-/** Ends a call, watch or `follow`. */
+/** The server's message that a call, watch or `follow` has failed, and so has ended. */
 export interface Failure {
   readonly kind: "failure";
   readonly id: number;
@@ -135,9 +136,9 @@ export interface Failure {
 }
 
 /**
- * A piece of a large encoded reply. A browser delivers only whole messages, so without parts a client could not tell a
- * slow link from a dead link. `lane` identifies the server's send queue (gateway/sender.ts). The parts of one lane
- * arrive in order, and other messages may come between them.
+ * A piece of a large encoded reply. A browser delivers only whole messages. Without parts, a client would receive
+ * nothing while a large reply arrives, and could not tell a slow link from a dead link. `lane` identifies the server's
+ * send queue (gateway/sender.ts). The parts of one lane arrive in order, and other messages may come between them.
  */
 export interface Part {
   readonly kind: "part";
@@ -158,8 +159,8 @@ export type Reply =
   | { readonly kind: "beat"; readonly token: number; readonly timeMs: number };
 
 /**
- * A token bucket for the messages of a browser client. The client's bucket is smaller than the server's, so the client
- * is never disconnected for its rate.
+ * A token bucket for the messages of a browser client. Client and server each keep one. The client's bucket is smaller,
+ * so the client slows down before the server would disconnect it for its rate.
  */
 export class MessageTokenBucket {
   readonly #perMs: number;

@@ -3,8 +3,8 @@
  * under a new id, so that late replies to the old id are dropped.
  *
  * Invariant: the request of a `follow` always has the position of the last rows that arrived, so no row is lost or
- * repeated. A browser cannot stop reading from a WebSocket, so the server limits what it sends by what the loop has
- * consumed.
+ * repeated. A browser cannot stop reading from a WebSocket. So the client reports what the loop has consumed, and the
+ * server limits what it sends accordingly.
  */
 import { OpError } from "../../errors.js";
 import { cursorOf, type FollowPosition, rowWithCursor } from "../../objects/cursor.js";
@@ -44,6 +44,7 @@ interface Subscription {
   wake: () => void;
 }
 
+/** The open watches and `follow` loops of one browser client. It reopens them after a lost connection. */
 export class Subscriptions {
   readonly #link: Link;
   readonly #nextId: () => number;
@@ -72,7 +73,7 @@ export class Subscriptions {
     const values = this.#read(subscription, signal, (cursor) => watch[ON_POSITION]?.(cursor));
     const watch: ObjectWatch<unknown> & PositionListener = {
       next: () => values.next(),
-      // A generator that waits for a reply would not handle `return` until that arrives.
+      // End the subscription first: a generator that waits for a reply would not handle `return` until that arrives.
       return: () => {
         this.#finish(subscription, "left");
         return values.return(undefined);
@@ -220,7 +221,7 @@ export class Subscriptions {
   }
 }
 
-/** The error for options that the server would ignore. */
+/** Returns an error if a `follow` has options that the server is too old to know, and would ignore. */
 function optionErrorOf(wanted: Wanted, welcome: Welcome | undefined): OpError | undefined {
   if (welcome?.hasFollowOptions || !("last" in wanted || "untilRemoved" in wanted)) return undefined;
   return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");

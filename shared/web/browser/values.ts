@@ -29,6 +29,7 @@ export function encode(value: unknown, what = "a message"): Uint8Array {
   return writer.bytes.subarray(0, writer.length);
 }
 
+/** Decodes a state, argument or answer from the binary format of objects. */
 export function decode(bytes: Uint8Array): unknown {
   return new Reader(bytes, false).value();
 }

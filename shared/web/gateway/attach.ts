@@ -27,13 +27,13 @@ export interface Attachment {
   /** Counts since `attach`, for the application's metrics. */
   stats(): PageStats;
   /**
-   * Closes all connections and frees the path. The browser clients then try to reconnect. An HTTP server does not close
-   * until this is called. Closing the object client calls it too. Idempotent.
+   * Closes all connections and frees the path. The browser clients then try to reconnect. The HTTP server cannot finish
+   * closing until this method is called. Closing the object client calls this method too. Idempotent.
    */
   close(): Promise<void>;
 }
 
-/** A server of `node:http` or `node:https`, such as `app.listen()` of Express returns, or an instance of Fastify. */
+/** A server of `node:http` or `node:https`, such as the result of Express's `app.listen()`, or a Fastify instance. */
 export type WebServer = Server | { readonly server: Server };
 
 /**

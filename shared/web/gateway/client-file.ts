@@ -12,8 +12,8 @@ export interface ClientFile {
 }
 
 /**
- * Reads and compresses the script. This is a function because a bundler that writes CommonJS allows no top-level
- * `await`.
+ * Reads and compresses the script. This cannot be done when the module loads, because a bundler that writes CommonJS
+ * allows no top-level `await`.
  */
 export async function readClientFile(): Promise<ClientFile> {
   const script = await readFile(new URL("../../../browser.min.mjs", import.meta.url));

@@ -8,19 +8,23 @@ import type { Context } from "./route.js";
 
 /** A client is silent when another heartbeat is due, and this many heartbeats have passed without an answer. */
 const HEARTBEATS_MAX = 2;
-/** A client that sends this much between two heartbeats is not silent: its answers wait behind a large call. */
+/**
+ * A client that sends this many bytes between two heartbeats does not count as silent. It is uploading a large call,
+ * and its answers to the heartbeats wait behind that call.
+ */
 const UPLOAD_BYTES = 4 * 1024;
 /** A `beat` message, which the client must acknowledge, is sent each time this many bytes have been sent. */
 const MARK_BYTES = 16 * 1024;
 /**
- * The smallest limit on unacknowledged bytes. It is above `MARK_BYTES`, so that a full window always contains a `beat`
- * message, whose acknowledgment frees space in the window.
+ * The minimum size of the window, which is the limit on unacknowledged bytes. It is above `MARK_BYTES`, so that a full
+ * window always contains a `beat` message, whose acknowledgment frees space in the window.
  */
 const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /**
- * The window grows by the bytes that the link has delivered in about this time. So this is also about how long the
- * answer to a call waits behind other bytes in flight.
+ * The window (the limit on unacknowledged bytes) is its minimum plus the bytes that the link has recently delivered in
+ * about this time. A full window therefore takes about this long to drain, which is how long the answer to a call waits
+ * behind other bytes in flight.
  */
 const WINDOW_MS = 1_000;
 /**

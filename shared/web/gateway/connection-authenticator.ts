@@ -24,6 +24,7 @@ const SHOWN_CHARS_MAX = 200;
 /** The name of the user, or the counter of `PageStats.refused` that says why there is no name. */
 type Verdict = { readonly caller: string } | "login" | "authenticate";
 
+/** Accepts the WebSockets of browser clients after checking origin and login, and rechecks the logins at intervals. */
 export class ConnectionAuthenticator {
   readonly #context: Context;
   readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
@@ -60,7 +61,8 @@ export class ConnectionAuthenticator {
       if (caller === undefined) return;
       const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
       this.#keep(connection, request);
-      // The user may have logged out after `authenticate` read the session.
+      // `recheck` was called while this connection was being authenticated, and has missed it. The user may have logged
+      // out after `authenticate` read the session, so check again.
       if (rechecks !== this.#rechecks) void this.#recheck(connection, request);
     });
   }
@@ -182,7 +184,7 @@ function isAllowedOrigin({ headers, socket }: IncomingMessage, others: readonly 
   if (others.includes(origin)) return true;
   const first = (name: string): string | undefined => headers[name]?.toString().split(",")[0]?.trim().toLowerCase();
   const isSecure = "encrypted" in socket || /^(https|wss)$/.test(first("x-forwarded-proto") ?? "");
-  // A proxy may have terminated TLS without saying so.
+  // Accept an https origin even for a plain request, because a proxy may have terminated TLS without saying so.
   const schemes = isSecure ? ["https"] : ["https", "http"];
   const hosts = [first("host"), first("x-forwarded-host")].filter((host) => host !== undefined);
   return schemes.some((scheme) => hosts.some((host) => parseOrigin(`${scheme}://${host}`) === origin));

@@ -59,6 +59,7 @@ export function closeSocket(
 
 type ConnectionContext = Context & { readonly feeds: Feeds; readonly watches: Watches };
 
+/** The web server's end of one browser client's WebSocket. It serves the client's requests within its limits. */
 export class Connection {
   readonly caller: string;
   readonly #context: ConnectionContext;
@@ -151,7 +152,8 @@ export class Connection {
   }
 
   /**
-   * Disconnects the client if too many bytes wait. The next reply does not count, so an answer of any size can be sent.
+   * Disconnects the client if more than `unreadBytes` are waiting for it, and returns true if it is still connected.
+   * The reply that is about to be sent does not count, so an answer of any size can be sent.
    */
   #isWithinLimit(waitingBytes: number): boolean {
     const { unreadBytes } = this.#context.settings.limits;
@@ -221,8 +223,8 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
-    // Send a new `beat` only if none is outstanding. The client sent its answers to earlier beats before this ping, so
-    // an unanswered beat has not reached it yet, and will serve as the reply.
+    // Send a new `beat` only if none is outstanding. The client answers each beat on arrival, and those answers came
+    // before this ping. So an outstanding beat is still on its way to the client, and will serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
@@ -231,7 +233,8 @@ export class Connection {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // Rotate the subscriptions, because the first one that is woken may fill the whole send window.
+    // Move the first subscription to the end, so that they take turns: the first to wake may fill the whole send
+    // window.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
@@ -280,9 +283,9 @@ export class Connection {
   }
 
   /**
-   * Repeats a call whose large answer was dropped, as soon as the waiting answers are within `unreadBytes` again.
-   * Answers must sometimes be dropped, because their size is not known before the call, and keeping them all would
-   * exceed that limit. A command keeps its call id, and so does not run again.
+   * Repeats a call whose large answer was dropped, as soon as the waiting answers are within `unreadBytes` again. The
+   * size of an answer is not known before the call, so answers must sometimes be dropped: keeping them all would exceed
+   * that limit. A repeated command keeps its call id, and so gets its stored answer instead of running again.
    */
   #repeat(request: CallRequest, endMs: number): Promise<unknown> {
     this.#lastRepeat = this.#lastRepeat.then(async () => {

@@ -85,8 +85,8 @@ export class Feeds {
       }
       reader.stamp = page.stamp;
       // The browser must know its complete position, to resume from there after a lost connection. The first reply is
-      // sent even without rows: it says where `last` begins, and tells a React hook that was refused before that it is
-      // allowed now.
+      // sent even without rows. It gives the position that the option `last` resolved to. It also lets a React hook
+      // whose earlier attempt was refused see that it is allowed now.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
@@ -185,7 +185,8 @@ class Feed implements FollowPosition {
     try {
       await this.#read();
     } catch (error) {
-      // The error may concern only the caller whose name was used. Each reader gets its own error when it asks again.
+      // The error may concern only the caller whose name was used, so give the readers a retryable error instead. Each
+      // reader gets its own error when it asks again.
       failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
     }
     stats.upstreams -= 1;
@@ -268,9 +269,9 @@ class Feed implements FollowPosition {
 
   /**
    * Compares the feed with the collection's current state, and returns false if the collection was removed or replaced.
-   * `born` identifies an incarnation of the collection, and is 0 while the feed has seen no row. In that case the feed
-   * adopts the given incarnation. It then removes the readers whose position is in an earlier incarnation, and the
-   * readers with `untilRemoved` whose object was created or removed.
+   * `born` identifies the collection, and changes if its object is removed and created again. The feed's `born` is 0
+   * while it has seen no row. In that case the feed adopts the given `born`, and removes two kinds of readers: those
+   * whose position is in an earlier collection, and those with `untilRemoved` whose object was created or removed.
    */
   #adopt({ exists, born }: CollectionTail): boolean {
     if (this.born !== 0) return born === this.born;
@@ -306,8 +307,8 @@ class Feed implements FollowPosition {
     const all = encodeValue(page.rows, "rows");
     /** Encoded replies, by the id of the `follow`. Browsers that run the same code choose the same id, and share a frame. */
     const frames = new Map<number, Uint8Array>();
-    // A page without a `stamp` means that `authorize` ignores the state, so readers that joined during this read may
-    // get it too.
+    // A page without a `stamp` means that `authorize` ignores the state. So readers that joined during this read need
+    // no new check, and may get the page too.
     for (const reader of page.stamp === undefined ? this.#readers.keys() : readers) {
       const release = this.#readers.get(reader);
       if (release === undefined || reader.stamp !== page.stamp) continue;

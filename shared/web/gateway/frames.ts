@@ -9,7 +9,7 @@ import type { Timers } from "../../env/env.js";
 import { encodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";
 
-/** The last frame of a binary message. */
+/** The first byte of a frame that is binary and is the last frame of its message. */
 const FINAL_BINARY = 0x82;
 const LENGTH_16 = 126;
 const LENGTH_64 = 127;
@@ -38,6 +38,7 @@ export function payloadOf(frame: Uint8Array): Uint8Array {
   return frame.subarray(frame[1] === LENGTH_64 ? 10 : frame[1] === LENGTH_16 ? 4 : 2);
 }
 
+/** Collects the WebSocket frames of one event loop iteration, and writes them to the socket together. */
 export class FrameWriter {
   readonly #socket: Duplex;
   readonly #timers: Pick<Timers, "soon">;

@@ -2,7 +2,10 @@
 import type { Env, Logger } from "../../env/env.js";
 import { oncePerMinute } from "../../env/line-budget.js";
 
-/** The counts of one `attach`. The first three are current values, and all others only rise. */
+/**
+ * The statistics of one `attach` gateway about its browser clients (pages). The first three are current values, and all
+ * others only rise.
+ */
 export interface PageStats {
   /** Open connections. */
   pages: number;

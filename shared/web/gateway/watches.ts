@@ -25,6 +25,7 @@ interface Shared {
   newest: ObjectAnswer | { readonly error: unknown } | undefined;
 }
 
+/** Serves the watches of browser clients. Equal watches of one user share one watch on the hosts. */
 export class Watches {
   readonly #context: Context;
   readonly #shared = new Map<string, Shared>();
@@ -52,7 +53,7 @@ export class Watches {
         if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
         else {
           const { value, refusal } = newest;
-          // A new upstream begins with the current answer, which the browser usually has already.
+          // A reopened watch on the hosts begins with the current answer, which the browser usually has already.
           const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
           sent = newest;
           if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });

@@ -164,7 +164,8 @@ export function useConnection(client: BrowserClient): ConnectionStatus {
     throw invalid("useConnection needs the client that connect of drumline/browser returns");
   }
   const onChange = useCallback((listener: () => void) => client.onChange(listener), [client]);
-  // Each third argument returns the value for server-side rendering, which the first render in the browser must repeat.
+  // The third argument of `useSyncExternalStore` returns the value for server-side rendering. The first render in the
+  // browser must show the same value.
   const state = useSyncExternalStore<ConnectionState>(
     onChange,
     () => client.state,

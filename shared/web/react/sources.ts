@@ -16,8 +16,8 @@ export interface Source {
   /** The result of a hook that has nothing to show. */
   readonly empty: object;
   /**
-   * Opens an iterator that continues where the previous iterator ended. `onAccepted` is called for a reply of the
-   * server, which may yield no value.
+   * Opens an iterator that continues where the previous iterator ended. `onAccepted` is called when the server has
+   * replied, even if the reply yields no value.
    */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
@@ -29,6 +29,7 @@ export interface Source {
 
 type Start = Pick<FollowOptions<number | string>, "after" | "last">;
 
+/** Returns the `Source` for `useWatch`, which keeps the newest answer. */
 export function watchSource(open: () => ObjectWatch<unknown>): Source {
   let value: unknown;
   return {
@@ -42,6 +43,7 @@ export function watchSource(open: () => ObjectWatch<unknown>): Source {
   };
 }
 
+/** Returns the `Source` for `useFollow`, which keeps all rows so far and the position at which to resume. */
 export function followSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): Source {
   const rows: CursorRow[] = [];
   // The position is tracked separately from the rows, because with the option `last` it is known before any row has
@@ -61,8 +63,8 @@ export function followSource(follow: (start: Start) => ObjectWatch<unknown>, sta
       rows.push(row);
       position = { after: row.cursor };
     },
-    // Start over silently only without `after`. With `after`, the application keeps earlier rows itself, and must learn
-    // that they are outdated.
+    // If the object was replaced, start over silently only if the application gave no `after`. With `after`, the
+    // application keeps earlier rows itself, and must learn that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
     content: () => ({ rows: [...rows] }),
   };

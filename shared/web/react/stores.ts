@@ -36,7 +36,7 @@ const STORES = Symbol.for("drumline.pageStores");
 type Client = BrowserClient & { [STORES]?: PageStores };
 type Timer = ReturnType<typeof setTimeout>;
 
-/** The name of the user who is logged in. A lost connection does not end a login, but a refusal does. */
+/** The name of the user who is logged in. A lost connection does not end a login, but the state `refused` does. */
 export function userOf(client: BrowserClient): string | undefined {
   return client.state === "refused" || Reflect.get(client, IS_LOGGED_OUT) ? undefined : client.caller;
 }
@@ -74,8 +74,9 @@ class PageStores {
   #isSettling = false;
 
   /**
-   * Schedules `#settle` for when React has run all effects of a render. A store without components may still be needed
-   * until then: StrictMode subscribes again immediately, and so does a component that replaces another component.
+   * Schedules `#settle` for when React has run all effects of a render. A store that has lost its last component must
+   * not close earlier, because it may get a new one immediately: StrictMode subscribes again, and so does a component
+   * that replaces another component.
    */
   settleSoon(): void {
     if (!this.#isSettling) queueMicrotask(() => this.#settle());
