@@ -4,7 +4,7 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, CallLimits, demandRole, Guard, portWarning } from "../../shared/access/index.js";
+import { Access, demandRole, GrpcServerLimiter, Guard, portWarning } from "../../shared/access/index.js";
 import { serverWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -88,7 +88,7 @@ export interface AdminService {
 export async function startAdminService(options: AdminServiceOptions): Promise<AdminService> {
   const { env, master, security } = options;
   const guard = security === undefined ? undefined : new Guard({ ...security, env });
-  const limits = new CallLimits(env);
+  const limits = new GrpcServerLimiter(env);
   const guarded = guard?.serverOptions(MASTER_SERVICE, MASTER_ROLES);
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
   const forwarder = new Forwarder(master, new Access({ tls: security?.mutualTls }));

@@ -7,7 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import { invalid } from "../../shared/input/arguments.js";
 import { producerToIterable } from "../../shared/pulled.js";
 import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import { type BackupOperation, type BackupResult, type DownloadPart, downloadTarget } from "../backup/index.js";
+import { type BackupOperation, type BackupResult, createDownloadTarget, type DownloadPart } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import { listOwnBackups, readOwnBackup, removeOwnBackup } from "./backup-files.js";
 import type { AdminContext } from "./host-admin.js";
@@ -58,7 +58,7 @@ export async function* downloadBackup(context: AdminContext, mastersOnly: boolea
   const { env, master } = context;
   let operation: BackupOperation | undefined;
   const parts = producerToIterable<DownloadPart>((send) => {
-    operation = master.backups.begin(mastersOnly, () => downloadTarget(env, send, signal));
+    operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal));
     return operation.ended;
   });
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };

@@ -17,7 +17,7 @@ import { type BackupContext, type BackupOptions, type BackupResult, runBackup } 
 import { BackupHosts } from "./backup-hosts.js";
 import { BackupResults } from "./backup-results.js";
 import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
-import { type BackupTarget, directoryTarget } from "./backup-targets.js";
+import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 import { resumeShards } from "./keyspace-cut.js";
 
 const REMEMBERED = 20;
@@ -98,7 +98,7 @@ export class BackupOperations {
     const { env, store, peers } = this.#parts;
     const base = path.join(directory, String(store.host.identity.deploymentId));
     const elsewhere = isBackupDir === true && !mastersOnly ? () => runsElsewhere(peers, env.logger) : undefined;
-    return this.begin(mastersOnly, (id) => directoryTarget(env, base, { id, keep, elsewhere }));
+    return this.begin(mastersOnly, (id) => createDirectoryTarget(env, base, { id, keep, elsewhere }));
   }
 
   /**

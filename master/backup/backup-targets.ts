@@ -48,7 +48,11 @@ export interface DirectoryTargetOptions {
  * Returns a target that stores the backup under `base`, the directory with this deployment's backups. The master
  * fetches the exports and writes them there, so hosts need no access to the directory.
  */
-export function directoryTarget(env: Env, base: string, { id, keep, elsewhere }: DirectoryTargetOptions): BackupTarget {
+export function createDirectoryTarget(
+  env: Env,
+  base: string,
+  { id, keep, elsewhere }: DirectoryTargetOptions,
+): BackupTarget {
   const files = createRealFiles();
   const directory = path.join(base, id);
   return {
@@ -126,7 +130,7 @@ export interface DownloadPart {
  * Returns a target that streams the backup to the caller, without storing it. Each shard is sent completely before the
  * next, at the pace of the caller.
  */
-export function downloadTarget(
+export function createDownloadTarget(
   env: Env,
   offer: (part: DownloadPart) => Promise<void>,
   left: AbortSignal,

@@ -14,7 +14,7 @@ export {
   writeStartedFile,
 } from "./backup-runs.js";
 export { checkNotSplitSince } from "./backup-splits.js";
-export { type DownloadPart, downloadTarget } from "./backup-targets.js";
+export { createDownloadTarget, type DownloadPart } from "./backup-targets.js";
 export { DivergedReplicaBackups } from "./kept-replicas.js";
 export { keyspacesWithCrossShardMessages } from "./linked-keyspaces.js";
 export { checkExport } from "./restore-test.js";

@@ -19,7 +19,7 @@ import type { PlanView } from "../plan/index.js";
 import { type BackupContext, backUpReplica } from "./backup.js";
 import type { ExportSource } from "./backup-hosts.js";
 import { backupNameAt } from "./backup-runs.js";
-import { type BackupTarget, directoryTarget } from "./backup-targets.js";
+import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 
 export interface DivergedReplicaBackupsOptions extends Pick<BackupContext, "env" | "store" | "access"> {
   /** Undefined while this master does not lead. */
@@ -106,7 +106,10 @@ export class DivergedReplicaBackups {
   #targetOf({ shardId, atMs }: Quarantine, replicaId: ReplicaId): BackupTarget {
     const { env, dataDir } = this.#options;
     const id = `${backupNameAt(atMs)}-shard-${shardId}-replica-${replicaId}`;
-    const target = directoryTarget(env, path.resolve(dataDir, "diverged"), { id, keep: Number.POSITIVE_INFINITY });
+    const target = createDirectoryTarget(env, path.resolve(dataDir, "diverged"), {
+      id,
+      keep: Number.POSITIVE_INFINITY,
+    });
     return {
       ...target,
       save: (saved, source) => target.save(saved, { ...source, stream: () => this.#bounded(source) }),

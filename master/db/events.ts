@@ -142,7 +142,7 @@ function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: Sta
 }
 
 /** Returns the event for a split command, if it has one. `state` is the state after the command was applied. */
-export function splitEvent(c: SplitCommand, state: MasterState): NewEvent | undefined {
+export function eventForSplitCommand(c: SplitCommand, state: MasterState): NewEvent | undefined {
   if (c.kind === "setWantedShards") {
     const text = `keyspace ${c.keyspace}: shards ${c.wanted}: ${c.reason}`;
     return event(c.atMs, "info", "keyspace.changed", { subject: "", text });

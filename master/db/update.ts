@@ -6,7 +6,7 @@
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
 import { appendToEventLog } from "./event-retention.js";
-import { captureStateBeforeCommand, eventForCommand, splitEvent } from "./events.js";
+import { captureStateBeforeCommand, eventForCommand, eventForSplitCommand } from "./events.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
@@ -46,7 +46,7 @@ export function applyCommand(state: MasterState, command: Command): CommandResul
   const was = captureStateBeforeCommand(state, command);
   const result = dispatch(state, command);
   if (result.code !== "ok") return result;
-  const event = isSplitCommand(command) ? splitEvent(command, state) : eventForCommand(command, result, was);
+  const event = isSplitCommand(command) ? eventForSplitCommand(command, state) : eventForCommand(command, result, was);
   if (event !== undefined) appendEvent(state, { kind: "appendEvent", ...event });
   return result;
 }

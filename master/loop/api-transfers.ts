@@ -21,15 +21,15 @@ export interface LeaderTransfer {
  * A function that asks a host to transfer leaderships. It must settle within `ASK_MS`. Rejects if a transfer has
  * failed.
  */
-export type TransferLeaders = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
+export type LeaderTransferSender = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 
 /** Sends planned leader transfers to the API port of hosts that do not receive requests over NATS. */
 export class ApiLeaderTransfers {
   readonly #env: Pick<Env, "now" | "logger">;
-  readonly #transfer: TransferLeaders;
+  readonly #transfer: LeaderTransferSender;
   readonly #askedMs = new Map<HostId, number>();
 
-  constructor(env: Pick<Env, "now" | "logger">, transfer: TransferLeaders) {
+  constructor(env: Pick<Env, "now" | "logger">, transfer: LeaderTransferSender) {
     this.#env = env;
     this.#transfer = transfer;
   }
@@ -64,7 +64,7 @@ export class ApiLeaderTransfers {
 }
 
 /** Returns a function that requests leader transfers by calling the host's API port. */
-export function transferOverApi(access: ClientAccess): TransferLeaders {
+export function createApiTransferSender(access: ClientAccess): LeaderTransferSender {
   return async ({ apiAddress }, transfers) => {
     const client = new HostClient(apiAddress, access);
     const calls = transfers.map(({ shardId, replicaId }) =>

@@ -46,7 +46,7 @@ import {
   Store,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { ApiLeaderTransfers, type TransferLeaders, transferOverApi } from "./api-transfers.js";
+import { ApiLeaderTransfers, createApiTransferSender, type LeaderTransferSender } from "./api-transfers.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { CutOffLeaderHandover } from "./cut-off-master.js";
 import { Ingest } from "./ingest.js";
@@ -55,7 +55,7 @@ import { Registry, type RegistrySource, registryPage } from "./registry-source.j
 import { Dispatcher } from "./request-dispatch.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
 import { MasterSelfMonitor } from "./self-watch.js";
-import { type ProbeSilentHost, probeHostOverApi, SilentHostProber } from "./silent-hosts.js";
+import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-hosts.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
 export interface MasterOptions {
@@ -120,9 +120,9 @@ export interface MasterOptions {
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: ScrubHostCalls;
   /** For tests: replaces the gRPC calls that probe silent hosts. */
-  readonly askHost?: ProbeSilentHost;
+  readonly askHost?: SilentHostProbeFunction;
   /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
-  readonly transferLeaders?: TransferLeaders;
+  readonly transferLeaders?: LeaderTransferSender;
   /** For tests: called at the end of each step of the leader loop. */
   readonly onStep?: (step: LoopStep) => void;
 }
@@ -243,10 +243,10 @@ export class Master {
     this.clock = deploymentClockOf(store, options);
     const view = () => this.loop.view();
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
-    const ask = options.askHost ?? probeHostOverApi(access);
+    const ask = options.askHost ?? createApiHostProbe(access);
     const poke = (): void => this.loop.poke();
     this.silentHosts = new SilentHostProber({ env, detector, ask, onChange: poke });
-    this.#apiTransfers = new ApiLeaderTransfers(env, options.transferLeaders ?? transferOverApi(access));
+    this.#apiTransfers = new ApiLeaderTransfers(env, options.transferLeaders ?? createApiTransferSender(access));
     const { dataDir, raftAddress } = options;
     const files = createRealFiles();
     this.#kept = new DivergedReplicaBackups({ env, store, access, view, dataDir, raftAddress, files });

@@ -20,7 +20,7 @@ import type { PlanView } from "../plan/index.js";
  * A function that asks a silent `host` on its API port which replicas it runs, through the host `via` if that is given.
  * It must settle within ASK_MS + RELAY_MS, and when `signal` aborts.
  */
-export type ProbeSilentHost = (
+export type SilentHostProbeFunction = (
   host: HostRecord,
   via: HostRecord | undefined,
   signal: AbortSignal,
@@ -29,7 +29,7 @@ export type ProbeSilentHost = (
 export interface SilentHostProberOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly detector: Pick<FailureDetector, "expectApiProbes" | "onApiProbe">;
-  readonly ask: ProbeSilentHost;
+  readonly ask: SilentHostProbeFunction;
   /** Called when a host begins or ceases to answer. */
   readonly onChange: () => void;
 }
@@ -192,8 +192,8 @@ function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number
   return [...new Set([...apart.slice(0, RELAYS_MAX), ...ranked.slice(0, RELAYS_MAX)])].slice(0, RELAYS_MAX);
 }
 
-/** Returns a `ProbeSilentHost` that probes over gRPC. The certificates are read at the first probe. */
-export function probeHostOverApi(options: ClientAccess): ProbeSilentHost {
+/** Returns a `SilentHostProbeFunction` that probes over gRPC. The certificates are read at the first probe. */
+export function createApiHostProbe(options: ClientAccess): SilentHostProbeFunction {
   let access: Access | undefined;
   return async ({ hostId, apiAddress }, via, signal) => {
     access ??= new Access(options);

@@ -8,7 +8,7 @@ import { bytesText } from "../../shared/text/size-text.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { ReportView } from "../detect/index.js";
-import { backupGrowth } from "./backup-growth.js";
+import { forecastGrowthDuringBackup } from "./backup-growth.js";
 import { PlanContext } from "./context.js";
 import { isLackOfCapacity, whyHostCannotTakeReplica } from "./placement/placement.js";
 import { capacityWarning, DISK, HEAP, type Resource, type ResourceName } from "./placement/resources.js";
@@ -73,7 +73,7 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): SteppedComp
 }
 
 function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): SteppedComputation<string[]> {
-  const lines = [...(yield* backupGrowth(view))].flatMap(([hostId, bytes]) => {
+  const lines = [...(yield* forecastGrowthDuringBackup(view))].flatMap(([hostId, bytes]) => {
     const freeBytes = Math.max(0, free.get(hostId) ?? Number.POSITIVE_INFINITY);
     if (bytes <= freeBytes) return [];
     const what = `during a backup, its files may grow by ${bytesText(Math.round(bytes))}, but ${bytesText(freeBytes)} are free`;

@@ -289,7 +289,7 @@ const preparationText = renderer<AwaitedSplitStep>({
 });
 
 /** Returns the phrase that names the shards into which a shard was split. */
-export function wasSplitText(children: readonly ShardId[]): string {
+export function describeSplitChildren(children: readonly ShardId[]): string {
   return `it was split into shards ${children.join(" and ")}`;
 }
 
@@ -300,10 +300,10 @@ function frozenText(splitId: number): string {
 const unknownSplitText = renderer<UnknownSplitState>({
   frozenChild: ({ splitId }) => `${frozenText(splitId)}: delete it once its parent runs again`,
   frozenParent: ({ splitId }) => `${frozenText(splitId)}: its children may have taken commands`,
-  noKeyspace: ({ children }) => `${wasSplitText(children)}, and belongs to no keyspace`,
-  notRecorded: ({ children }) => `${wasSplitText(children)}, which the masters have not recorded yet`,
+  noKeyspace: ({ children }) => `${describeSplitChildren(children)}, and belongs to no keyspace`,
+  notRecorded: ({ children }) => `${describeSplitChildren(children)}, which the masters have not recorded yet`,
   childMissing: ({ children, shardId }) =>
-    `${wasSplitText(children)}: adopt shard ${shardId} with drumline shard adopt`,
+    `${describeSplitChildren(children)}: adopt shard ${shardId} with drumline shard adopt`,
 });
 
 const REPAIRS_FIRST = "repairs come first";

@@ -14,7 +14,7 @@ export type HostLoadAverages = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "c
  * A function that returns the number of proposals that this host has answered since its start, and the sum of their
  * latencies.
  */
-export type ReadProposalLatencyTotals = () => { readonly count: number; readonly sum: number };
+export type ProposalLatencySource = () => { readonly count: number; readonly sum: number };
 
 const SAMPLE_MS = 500;
 /** Weight of the newest sample in the moving averages. A change shows after about ten samples. */
@@ -37,8 +37,8 @@ export class LoadMeter {
   #log: Pick<LogDbMetrics, "durableWrites" | "writeMs">;
   #diskWriteMs: number | undefined;
   #idle = 0;
-  readonly #proposalTimes: ReadProposalLatencyTotals;
-  #proposals: ReturnType<ReadProposalLatencyTotals>;
+  readonly #proposalTimes: ProposalLatencySource;
+  #proposals: ReturnType<ProposalLatencySource>;
   #proposeMs: number | undefined;
   #unusedSamples = 0;
   #loopDelayMs = 0;
@@ -51,7 +51,7 @@ export class LoadMeter {
   constructor(
     env: Pick<Env, "now" | "timers" | "cpuMs">,
     logDb: Pick<LogDb, "metrics" | "appendAgeMs">,
-    proposalTimes: ReadProposalLatencyTotals,
+    proposalTimes: ProposalLatencySource,
   ) {
     this.#env = env;
     this.#logDb = logDb;

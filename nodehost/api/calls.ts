@@ -60,7 +60,7 @@ export interface MembershipChangeArgs {
 }
 
 /** A function that saves a snapshot of a replica and exports it. It resolves to the snapshot's index. */
-export type Exporter = (replica: Replica, options: SnapshotOptions) => Promise<Index>;
+export type SnapshotExporter = (replica: Replica, options: SnapshotOptions) => Promise<Index>;
 
 type Finder = (shardId: ShardId) => Replica | undefined;
 
@@ -74,13 +74,18 @@ interface Opened {
 export class Calls {
   readonly #engine: Engine;
   readonly #env: Env;
-  readonly #exporter: Exporter;
+  readonly #exporter: SnapshotExporter;
   readonly #pace: RejectionThrottle;
 
   /** Finds the replica that serves a shard. */
   readonly #find: (shardId: ShardId) => Replica | undefined;
 
-  constructor(engine: Engine, env: Env, exporter: Exporter, find: Finder = (shardId) => engine.replica(shardId)) {
+  constructor(
+    engine: Engine,
+    env: Env,
+    exporter: SnapshotExporter,
+    find: Finder = (shardId) => engine.replica(shardId),
+  ) {
     this.#engine = engine;
     this.#env = env;
     this.#exporter = exporter;

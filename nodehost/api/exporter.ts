@@ -8,7 +8,7 @@ import type { Index } from "../../shared/types/ids.js";
 import { writeExport } from "../datadir/exported.js";
 import type { Replica } from "../engine/index.js";
 import type { SnapshotStream } from "../rsm/types.js";
-import type { Exporter } from "./calls.js";
+import type { SnapshotExporter } from "./calls.js";
 import type { Parts } from "./parts.js";
 
 /** The state of a replica at one index, which stays in memory until it is exported or closed. */
@@ -40,7 +40,7 @@ interface Opened {
 }
 
 /** Returns a function that exports a snapshot of a running replica to the directory `exportPath`. */
-export function createSnapshotExporter(parts: Parts): Exporter {
+export function createSnapshotExporter(parts: Parts): SnapshotExporter {
   return (replica, options) =>
     exportSnapshot(parts, replica, options.exportPath ?? "", async () => {
       return { stream: await replica.snapshotter.open(options), atMs: parts.env.wallClockMs() };

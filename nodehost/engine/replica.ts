@@ -25,7 +25,7 @@ import { ApplyLoop, type ApplyLoopListener } from "./applying/apply-loop.js";
 import { type Capacity, writerKindOf } from "./capacity/capacity.js";
 import { DelayedProposals, type Proposal, type ProposalDelayReason } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
-import { type Timed, UNARMED } from "./common/deadlines.js";
+import { type ItemWithDeadline, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
 import { refusedFault } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
@@ -79,7 +79,7 @@ interface BeatPort {
 
 /** One replica on this host: its Raft core, its state machine and its pending requests. */
 export class Replica
-  implements RsmSink, ApplyLoopListener, SnapshotRestoreListener, SnapshottingReplica, Timed, WatchedReplica
+  implements RsmSink, ApplyLoopListener, SnapshotRestoreListener, SnapshottingReplica, ItemWithDeadline, WatchedReplica
 {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

@@ -5,7 +5,7 @@ import { connect } from "node:http2";
 import { PassThrough } from "node:stream";
 import { type TestContext, test } from "node:test";
 import { Client, credentials, Metadata, Server } from "@grpc/grpc-js";
-import { CallLimits } from "../../shared/access/index.js";
+import { GrpcServerLimiter } from "../../shared/access/index.js";
 import { QUEUED_CALLS_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
@@ -27,7 +27,7 @@ const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId
 /** The clock of the streams stands still by default, so windows and turns do not depend on the machine. */
 async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemory) {
   const env = createSteadyEnv();
-  const limits = new CallLimits(env, memory);
+  const limits = new GrpcServerLimiter(env, memory);
   const server = new Server(limits.serverOptions());
   const streams = new CallStreams({
     calls: {

@@ -7,7 +7,7 @@
  */
 
 import type { ServerDuplexStream } from "@grpc/grpc-js";
-import type { CallLimits } from "../../shared/access/index.js";
+import type { GrpcServerLimiter } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
@@ -57,7 +57,7 @@ export interface CallStreamsOptions {
   readonly objects?: Pick<ObjectService, "call" | "callAll" | "list" | "forward">;
   readonly env: Env;
   /** Memory limits of the gRPC server. */
-  readonly limits?: Pick<CallLimits, "of">;
+  readonly limits?: Pick<GrpcServerLimiter, "of">;
   /**
    * Measures the CPU cost of calls, which determines the window (the limit on open calls). Also counts the calls that
    * clients rejected under overload.

@@ -14,13 +14,13 @@ export const CALL_START_BUDGET_MS = 10;
 export const CALLS_PER_START_BATCH = 256;
 
 /** A callback that starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more of them wait. */
-export type StartCallBatch = () => boolean;
+export type CallBatchStarter = () => boolean;
 
 /** Starts the calls of all call streams round-robin, within a time budget for each event loop iteration. */
 export class CallStartScheduler {
   readonly #now: () => TimeMs;
   readonly #soon: (call: () => void) => void;
-  readonly #waiting: StartCallBatch[] = [];
+  readonly #waiting: CallBatchStarter[] = [];
   /**
    * Time spent on starting calls. It is not reset in every event loop iteration, which would need a timer each time,
    * but only after it reaches CALL_START_BUDGET_MS.
@@ -36,7 +36,7 @@ export class CallStartScheduler {
    * Calls `slice` until it returns false: immediately while CALL_START_BUDGET_MS is not used up, then in later event
    * loop iterations.
    */
-  run(slice: StartCallBatch): void {
+  run(slice: CallBatchStarter): void {
     this.#waiting.push(slice);
     if (this.#spentMs < CALL_START_BUDGET_MS) this.#work();
   }

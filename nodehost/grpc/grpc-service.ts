@@ -9,7 +9,7 @@ import {
   ServerInterceptingCall,
   type ServerInterceptor,
 } from "@grpc/grpc-js";
-import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
+import { demandRole, GrpcServerLimiter, type Guard } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { isSocketAddress } from "../../shared/input/host-port.js";
@@ -78,7 +78,7 @@ interface Listener {
 export async function startNodeHostService(options: GrpcServiceOptions): Promise<GrpcService> {
   const { guard, host, registry, env } = options;
   const service = { ...NODE_HOST_SERVICE, calls: CALLS };
-  const limits = new CallLimits(env);
+  const limits = new GrpcServerLimiter(env);
   const deploymentId = deploymentOf(host);
   const network = host.options.factories?.api?.();
   const onBug = (method: string, error: unknown): void =>

@@ -33,7 +33,7 @@ export interface LogDiskUsage {
 }
 
 /** The optional methods with which a log can be made to use less disk space. */
-export interface CanShrink {
+export interface ShrinkableLog {
   /** Limits the length of new segments to `bytes`, unless a single append needs more. */
   limitSegments?(bytes: number): void;
   /**

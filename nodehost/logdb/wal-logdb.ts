@@ -13,7 +13,7 @@ import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
-import type { CanShrink, LogDiskUsage, LogSpaceState } from "./types.js";
+import type { LogDiskUsage, LogSpaceState, ShrinkableLog } from "./types.js";
 import { nameOf } from "./update-check.js";
 import { type Append, prepareBatch, type Replicas } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
@@ -29,7 +29,7 @@ export interface WalMetrics extends LogDbMetrics {
 }
 
 /** A `LogDb` on a write-ahead log, which can also report and reduce its disk usage. */
-export interface WalLogDb extends LogDb, Required<CanShrink> {
+export interface WalLogDb extends LogDb, Required<ShrinkableLog> {
   room(): LogSpaceState;
   use(): LogDiskUsage;
   metrics(): WalMetrics;

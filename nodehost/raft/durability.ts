@@ -17,7 +17,7 @@ import type { RaftUpdate } from "./types.js";
  * They would ask removed members for their votes, and a removed replica would campaign because it does not know of its
  * removal.
  */
-export function updateDue(s: RaftState): boolean {
+export function isUpdateDue(s: RaftState): boolean {
   if (s.term !== s.handedTerm || s.vote !== s.handedVote) return true;
   if (s.membership.configChangeIndex > s.handedCommit && s.log.commit > s.handedCommit) return true;
   return s.log.hasUnsaved || s.unsavedSnapshot !== undefined;
@@ -25,7 +25,7 @@ export function updateDue(s: RaftState): boolean {
 
 /** Returns what the log store must write next, and records it as handed over. Undefined if nothing is due. */
 export function takeUpdate(s: RaftState): RaftUpdate | undefined {
-  if (!updateDue(s)) return undefined;
+  if (!isUpdateDue(s)) return undefined;
   const { term, vote, unsavedSnapshot: meta } = s;
   s.sequence += 1;
   s.handedTerm = term;

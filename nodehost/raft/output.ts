@@ -5,7 +5,7 @@
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
 import { COMMITTED_BYTES_MAX } from "./constants.js";
-import { durableResponseDue, sendDurableResponses, takeUpdate, updateDue } from "./durability.js";
+import { durableResponseDue, isUpdateDue, sendDurableResponses, takeUpdate } from "./durability.js";
 import { readRoundDue, startReadRound } from "./readindex.js";
 import { replicateToPeers } from "./replication.js";
 import type { RaftState } from "./state.js";
@@ -18,7 +18,7 @@ import type { Output } from "./types.js";
  */
 export function hasOutput(s: RaftState): boolean {
   const { out } = s;
-  if (out.messages.length > 0 || s.replicateDue || updateDue(s) || durableResponseDue(s) || committedDue(s))
+  if (out.messages.length > 0 || s.replicateDue || isUpdateDue(s) || durableResponseDue(s) || committedDue(s))
     return true;
   if (out.transfer !== undefined || out.promotions.length > 0 || isTimeoutNowDue(s)) return true;
   if (out.readStates.length > 0 || out.dropped.length > 0 || out.snapshotRequests.length > 0) return true;

@@ -23,7 +23,7 @@ import type { RaftState } from "./state.js";
 import type { MemberHostLiveness } from "./types.js";
 
 /** True if a leader has been idle for long enough and nothing is in progress. */
-export function quiesceDue(s: RaftState): boolean {
+export function isQuiesceDue(s: RaftState): boolean {
   const { quiesceAfterMs } = s.config;
   if (s.role !== "leader" || s.quiesced || quiesceAfterMs === 0) return false;
   return s.nowMs - s.activeMs >= quiesceAfterMs && isAtRest(s) && s.log.commit >= s.termStart;
@@ -44,7 +44,7 @@ function isAtRest(s: RaftState): boolean {
  * live host prevents quiescence: it would miss the Quiesce message, and nobody would notice when it starts later.
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
-  if (!quiesceDue(s)) return false;
+  if (!isQuiesceDue(s)) return false;
   const resting = new Set<ReplicaId>();
   const silentSinceMs = s.nowMs - s.config.electionTimeoutMs;
   for (const peer of s.peers.values()) {

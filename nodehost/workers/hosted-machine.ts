@@ -11,14 +11,14 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { copyResult, type Result, resultsProblem, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
 import { type Answer, copyIfView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
-import { type SendStreamRequest, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
+import { type StreamRequestSender, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
 
 const BATCH_ENTRIES_MAX = 256;
 
 /** What a `WorkerStateMachineRunner` needs: its state machine, a way to send requests to the host, and a clock. */
 export interface WorkerStateMachineRunnerParts {
   readonly machine: StateMachineWithKind;
-  readonly ask: SendStreamRequest;
+  readonly ask: StreamRequestSender;
   readonly now: () => TimeMs;
   /** Called before each part of a batch, with the number of entries applied so far. */
   readonly onEntry: (applied: number) => void;

@@ -11,17 +11,17 @@ const CHUNK_BYTES = LIMITS.workerChunkBytesMax;
 const NO_METADATA = new Uint8Array(0);
 
 /** A function with which a worker thread sends a request to the host's end of a snapshot stream. */
-export type SendStreamRequest = (request: StreamRequest) => Promise<Answer>;
+export type StreamRequestSender = (request: StreamRequest) => Promise<Answer>;
 
 /** Collects small writes into chunks. Call `finish` after the state machine has written everything. */
 export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
-  readonly #ask: SendStreamRequest;
+  readonly #ask: StreamRequestSender;
   readonly #stream: number;
   #chunk = new Uint8Array(0);
   #used = 0;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(ask: SendStreamRequest, stream: number) {
+  constructor(ask: StreamRequestSender, stream: number) {
     this.#ask = ask;
     this.#stream = stream;
   }
@@ -62,7 +62,7 @@ export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
 }
 
 /** The snapshot source in a worker thread. It requests one chunk at a time from the host's end of the stream. */
-export async function* workerSnapshotSource(ask: SendStreamRequest, stream: number): AsyncGenerator<Uint8Array> {
+export async function* workerSnapshotSource(ask: StreamRequestSender, stream: number): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { bytes } = await ask({ to: "next", stream });
     if (bytes === undefined) return;

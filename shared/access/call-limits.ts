@@ -44,7 +44,7 @@ interface Seen {
 }
 
 /** Limits the memory that the calls of one gRPC server use, and closes its connections that are stuck or dead. */
-export class CallLimits {
+export class GrpcServerLimiter {
   readonly #env: Pick<Env, "timers" | "logger">;
   readonly #memory: CallMemory;
   readonly #calls = new WeakMap<Metadata, CallMemoryAccount>();

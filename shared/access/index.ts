@@ -1,5 +1,5 @@
 /** Exports of this folder: TLS, roles and memory limits for gRPC servers and clients. */
-export { CallLimits } from "./call-limits.js";
+export { GrpcServerLimiter } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./client.js";
 export { openChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";

@@ -20,7 +20,7 @@ const PAGE_BYTES = 4_096;
 const RECORD_BYTES = 32;
 
 /** The handle through which one on-disk store reports its memory use to the host's `UncommittedChangeBudget`. */
-export interface ChangeAccount {
+export interface StoreBudgetAccount {
   /**
    * Records the size of the store's uncommitted changes, and returns it as a fraction of the store's share. At 1 or
    * more, the store should commit. At 2 or more, it should also wait for the commit in flight.
@@ -31,17 +31,17 @@ export interface ChangeAccount {
 
 /** The memory budget for the uncommitted changes of all on-disk stores of a host. */
 export class UncommittedChangeBudget {
-  readonly #accounts = new Set<ChangeAccount>();
+  readonly #accounts = new Set<StoreBudgetAccount>();
   #heapBytes = 0;
 
-  open(): ChangeAccount {
+  open(): StoreBudgetAccount {
     let heldBytes = 0;
     const hold = (bytes: number): void => {
       if (!this.#accounts.has(account)) return;
       this.#heapBytes += bytes - heldBytes;
       heldBytes = bytes;
     };
-    const account: ChangeAccount = {
+    const account: StoreBudgetAccount = {
       weigh: (heapBytes, pageBytes) => {
         hold(heapBytes);
         const ofHeap = this.#heapBytes > HOST.heapBytes ? heapBytes / this.#shareOf(HOST.heapBytes) : 0;

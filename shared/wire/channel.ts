@@ -11,7 +11,7 @@ export const GRPC_OPTIONS = {
 /** Options of every channel between processes of a deployment, and of its clients. */
 export const CHANNEL_OPTIONS = {
   ...GRPC_OPTIONS,
-  // grpc-js reads this only in clients. CallLimits sets the window of servers.
+  // grpc-js reads this only in clients. GrpcServerLimiter sets the window of servers.
   "grpc-node.flow_control_window": LIMITS.flowWindowBytes,
   // Without this option, grpc-js sends all calls, even those to this machine, through the web proxy in `http_proxy`.
   "grpc.enable_http_proxy": 0,

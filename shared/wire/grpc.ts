@@ -207,7 +207,7 @@ type AnyHandler = (request: unknown, context: CallContext) => Promise<unknown> |
 
 /**
  * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError; the caller
- * only gets DL_ERR_INTERNAL. `limits` are the CallLimits of the server.
+ * only gets DL_ERR_INTERNAL. `limits` are the GrpcServerLimiter of the server.
  */
 export function serve<Service extends Record<string, AnyMethod>>(
   service: Service,
@@ -232,7 +232,7 @@ export function serve<Service extends Record<string, AnyMethod>>(
 
 const INTERNAL = 13;
 
-/** The part of CallLimits that returns the memory accounting of a call, which is identified by its metadata. */
+/** The part of GrpcServerLimiter that returns the memory accounting of a call, which is identified by its metadata. */
 type Limits = { of(metadata: Metadata): CallMemoryAccount | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 

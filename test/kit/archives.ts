@@ -1,7 +1,7 @@
 /** Reads archives and exports into a form that tests can compare. */
 import assert from "node:assert/strict";
 import { tmpdir } from "node:os";
-import { prepareArchiveExport, type Selection } from "../../deploy/cli/object/archive/export.js";
+import { type ArchiveSelection, prepareArchiveExport } from "../../deploy/cli/object/archive/export.js";
 import type { Mark } from "../../deploy/cli/object/archive/format.js";
 import { ArchiveReader } from "../../deploy/cli/object/archive/reader.js";
 import { LineSorter } from "../../deploy/cli/object/archive/sorter.js";
@@ -16,7 +16,7 @@ export function marksOf(directory: string): Mark[] {
   return reader.bases.flatMap((base) => [...reader.checkpoints(base)].flatMap(({ mark }) => mark ?? []));
 }
 
-export function exportOf(directory: string, selection: Selection, memoryChars?: number) {
+export function exportOf(directory: string, selection: ArchiveSelection, memoryChars?: number) {
   const sorter = new LineSorter(tmpdir(), memoryChars);
   const [notes, absent]: [string[], string[]] = [[], []];
   try {

@@ -146,7 +146,7 @@ export async function runReconfigure(output: Output, flags: ReconfigureFlags): P
   const report = await reconfigureShard({
     ...place,
     survivors: splitList(flags.survivors),
-    members: membersFlag(flags.members),
+    members: parseMembersFlag(flags.members),
     force: flags.force === true,
     dryRun: isDryRun(flags),
   });
@@ -188,7 +188,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
     ...placeOf(flags),
     from: flags.from,
     replicaId: parseIdArgument("replica", flags.replica),
-    members: membersFlag(flags.members),
+    members: parseMembersFlag(flags.members),
     ...(flags.lineage === undefined ? {} : { lineage: parseIdArgument("lineage", flags.lineage) }),
     replace: flags.replace === true,
     dryRun: isDryRun(flags),
@@ -213,7 +213,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
  * Parses the flag --members, such as "11=host:port,12=host:port", into a map from replica id to address. Host ids are
  * allowed instead of addresses. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function membersFlag(text: string): Map<number, string> {
+export function parseMembersFlag(text: string): Map<number, string> {
   const members = new Map<number, string>();
   for (const part of splitList(text)) {
     const [, id = "", target = ""] = /^(\d+)\s*=\s*(\S+)$/.exec(part) ?? [];

@@ -20,7 +20,7 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
-import { routeOf } from "../common/route.js";
+import { createShardRouter } from "../common/route.js";
 import { count } from "../common/words.js";
 
 export interface KvFlags {
@@ -47,7 +47,7 @@ export interface KvCall {
 /** Runs one read or write. Resolves to the exit code: 1 if the key does not exist, or if the comparison failed. */
 export async function runKv(output: Output, admin: MasterClient, call: KvCall): Promise<number> {
   const { api } = call.flags;
-  const route = api === undefined ? routeOf(admin) : () => Promise.resolve([api]);
+  const route = api === undefined ? createShardRouter(admin) : () => Promise.resolve([api]);
   const client = new ShardClient(route, call.access);
   try {
     const shardId = await shardOf(admin, call);
@@ -82,7 +82,7 @@ export async function listKv(output: Output, admin: MasterClient, call: KvListCa
   const limit = flags.limit === undefined ? Number.POSITIVE_INFINITY : count("limit", flags.limit);
   if (limit === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "limit is 0, expected at least 1");
   const client = new ShardClient(
-    flags.api === undefined ? routeOf(admin) : () => Promise.resolve([flags.api ?? ""]),
+    flags.api === undefined ? createShardRouter(admin) : () => Promise.resolve([flags.api ?? ""]),
     call.access,
   );
   try {

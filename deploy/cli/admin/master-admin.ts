@@ -8,7 +8,7 @@ import { OpError } from "../../../shared/errors.js";
 import { pick } from "../../../shared/pick.js";
 import type { Call } from "../common/call.js";
 import { type AdminRequestFlags, adminRequestOptions, isDryRun, printPlan, reportConfirmation } from "./changes.js";
-import { buildText } from "./show.js";
+import { versionAndLevelText } from "./show.js";
 
 export interface MasterChangeFlags extends AdminRequestFlags {
   readonly wait?: boolean;
@@ -120,7 +120,7 @@ export async function showMasters({ output, admin }: Call): Promise<void> {
     ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "BEHIND", "VERSION"],
     masters.map((m) => {
       const reachable = m.reachable ? "yes" : "no";
-      return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, buildText(m)];
+      return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, versionAndLevelText(m)];
     }),
   );
   for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);

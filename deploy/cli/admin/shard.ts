@@ -4,9 +4,9 @@ import { HostClient, type ManagedReplica, type ManagedShard, type MasterClient }
 import { OpError } from "../../../shared/errors.js";
 import { bytesText, transferProgressText } from "../../../shared/text/size-text.js";
 import type { Call } from "../common/call.js";
-import { type HostIdReplacer, hostNames } from "../common/host-names.js";
+import { fetchHostIdReplacer, type HostIdReplacer } from "../common/host-names.js";
 import { type Cell, type Output, stateCell } from "../common/output.js";
-import { routeOf } from "../common/route.js";
+import { createShardRouter } from "../common/route.js";
 import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
 import { shouldWait, untilCreated, type WaitFlags } from "./creation-wait.js";
 
@@ -72,7 +72,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
     output.object({ shards: shown, revision });
     return;
   }
-  const named = await hostNames(admin);
+  const named = await fetchHostIdReplacer(admin);
   if (rankOf !== undefined) {
     output.table(
       LOAD_HEADERS,
@@ -130,7 +130,7 @@ export async function showShard(output: Output, admin: MasterClient, word: strin
   output.line("");
   const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;
   const copies = shard.replicas.some(isCopied);
-  const named = await hostNames(admin);
+  const named = await fetchHostIdReplacer(admin);
   output.table(
     ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["COPY"] : [])],
     shard.replicas.map((r) => {
@@ -164,7 +164,7 @@ export async function exportShard(
   if (!Number.isSafeInteger(shardId) || shardId < 0) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard is ${shard}, expected its id: only masters know names`);
   }
-  const api = flags.api ?? (await routeOf(admin)(shardId))[0];
+  const api = flags.api ?? (await createShardRouter(admin)(shardId))[0];
   if (api === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no host with an API runs shard ${shardId}`);
   const client = new HostClient(api, access);
   try {

@@ -8,7 +8,7 @@ import { ageText } from "../../../shared/text/duration.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { createShortHostIdReplacer, hostNames } from "../common/host-names.js";
+import { createShortHostIdReplacer, fetchHostIdReplacer } from "../common/host-names.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
 import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
 import { printBackupAndAccessStatus } from "../common/protection.js";
@@ -72,7 +72,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
       m.apiAddress,
       m.isLeader ? "leader" : "follower",
       m.reachable ? "yes" : "no",
-      buildText(m),
+      versionAndLevelText(m),
     ]),
   );
 }
@@ -131,7 +131,7 @@ export async function showHosts({ output, admin }: Call, flags: HostListFlags = 
     [...byMachine(explained).values()].flat().map((h) => {
       const heard = `${ageText(h.silentMs)} ago`;
       const who = [named(h.hostId), stateCell(h.state), h.raftAddress, apiText(h)];
-      return [...who, h.replicas, h.leaders, heard, buildText(h), h.why];
+      return [...who, h.replicas, h.leaders, heard, versionAndLevelText(h), h.why];
     }),
   );
 }
@@ -151,7 +151,7 @@ interface Build {
  * Formats the version and the feature level of a master or host, for example "0.2.0/2". Returns "-" if the version is
  * unknown.
  */
-export function buildText({ version, featureLevel }: Build): string {
+export function versionAndLevelText({ version, featureLevel }: Build): string {
   return version === "" ? "-" : `${version}/${featureLevel}`;
 }
 
@@ -183,7 +183,7 @@ export async function showOperations(output: Output, admin: MasterClient, flags:
     output.object({ operations: shown });
     return;
   }
-  const named = await hostNames(admin);
+  const named = await fetchHostIdReplacer(admin);
   output.table(
     ["OP", "SHARD", "KIND", "STATE", "STEP", "AGE", "REASON", "DETAIL"],
     shown.map((o) => {

@@ -43,7 +43,7 @@ export interface RestoreCopyFlags extends AdminRequestFlags, MemberFlags {
 }
 
 /** The keyspace or shard in a backup that is to be restored. */
-export interface RestoreOriginal {
+export interface RestoreSource {
   /** For example "keyspace main". */
   readonly what: string;
   readonly spec: ShardSpec;
@@ -59,7 +59,7 @@ export interface RestoreOriginal {
 /** A prepared restore of one keyspace or shard. Its exports have been verified. */
 export interface PreparedRestore {
   readonly backup: StoredBackup;
-  readonly original: RestoreOriginal;
+  readonly original: RestoreSource;
   readonly order: KeyspaceRestoreRequest;
   readonly holdsObjects: boolean;
   readonly exportedAtMs: number;
@@ -95,7 +95,7 @@ export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlag
   return 0;
 }
 
-function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: RestoreCopyFlags): RestoreOriginal {
+function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: RestoreCopyFlags): RestoreSource {
   if (shard !== undefined) {
     const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
     const children = record && findRetiringSplit(masters, record.shardId)?.children.map(({ shardId }) => shardId);
@@ -103,15 +103,15 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
       const what = `shard ${shard} was split before the backup, and has no objects: name ${children.join(" or ")}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
     }
-    if (record !== undefined && !record.tombstone) return shardOriginal(record);
+    if (record !== undefined && !record.tombstone) return restoreSourceOfShard(record);
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `backup ${backup.directory} has no shard ${JSON.stringify(shard)}`);
   }
-  if (keyspace !== undefined) return keyspaceOriginal(backup, masters, keyspace);
+  if (keyspace !== undefined) return restoreSourceOfKeyspace(backup, masters, keyspace);
   throw new OpError("DL_ERR_INVALID_ARGUMENT", "--as needs --keyspace or --shard, which names the part of the backup");
 }
 
 /** Describes a keyspace in the backup as the source of a restore. */
-export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): RestoreOriginal {
+export function restoreSourceOfKeyspace(backup: StoredBackup, masters: MasterView, name: string): RestoreSource {
   const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
   const areEqual = firstSlots.every((slot, at) => slot === firstSlotOf(at, ranges.length));
@@ -119,13 +119,13 @@ export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name
 }
 
 /** Describes a single shard in the backup as the source of a restore. */
-export function shardOriginal({
+export function restoreSourceOfShard({
   shardId,
   spec,
 }: {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
-}): RestoreOriginal {
+}): RestoreSource {
   return { what: `shard ${shardId}`, spec, shardIds: [shardId], isKeyspace: false };
 }
 
@@ -135,7 +135,7 @@ export function shardOriginal({
  */
 export async function prepareRestore(
   backup: StoredBackup,
-  original: RestoreOriginal,
+  original: RestoreSource,
   name: string,
   flags: RestoreCopyFlags,
 ): Promise<PreparedRestore> {

@@ -24,11 +24,11 @@ import {
   checkSlotRangesRestorable,
   describeRestore,
   inconsistencyWarnings,
-  keyspaceOriginal,
   type PreparedRestore,
   prepareRestore,
   type RestoreCopyFlags,
-  shardOriginal,
+  restoreSourceOfKeyspace,
+  restoreSourceOfShard,
   uploadAndAwaitRestore,
 } from "./restore-copy.js";
 import { restoreLost, splitChildrenByParent, verifyLostShardExport } from "./restore-lost.js";
@@ -247,12 +247,14 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
   const copies: PreparedRestore[] = [];
   for (const { name, ranges } of masters.keyspaces.values()) {
     if (isRestoring(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
-    copies.push(await prepareRestore(backup, keyspaceOriginal(backup, masters, name), name, flags));
+    copies.push(await prepareRestore(backup, restoreSourceOfKeyspace(backup, masters, name), name, flags));
   }
   for (const shard of masters.shards.values()) {
     if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
     if (findRetiringSplit(masters, shard.shardId) !== undefined) continue;
-    copies.push(await prepareRestore(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
+    copies.push(
+      await prepareRestore(backup, restoreSourceOfShard(shard), shard.spec.name || `shard-${shard.shardId}`, flags),
+    );
   }
   return copies;
 }

@@ -14,7 +14,7 @@ const PIECE_MS = 60_000;
 const PIECES_MAX = 8;
 
 /** An export to upload, and the API address of the host that receives it. */
-export interface Upload {
+export interface ExportUpload {
   readonly apiAddress: string;
   readonly description: ExportDescription;
   /** Produces the bytes of the snapshot, and passes them to `output` in order. */
@@ -26,7 +26,7 @@ export interface Upload {
 /** Sends a shard's export to a host in pieces, and then calls `use`. */
 export async function upload(
   { access, timeoutMs }: Call,
-  { apiAddress, description, write, use }: Upload,
+  { apiAddress, description, write, use }: ExportUpload,
 ): Promise<void> {
   const { shardId } = description;
   if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);

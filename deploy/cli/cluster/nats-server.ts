@@ -64,7 +64,7 @@ export function checkNatsServer(): void {
  * Writes the configuration, and resolves to the function with which a Supervisor starts the server. Rejects with
  * DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS, which the server itself would report only as text.
  */
-export async function natsServerStarter(options: NatsServerOptions): Promise<StartChild> {
+export async function prepareNatsServer(options: NatsServerOptions): Promise<StartChild> {
   const masterPort = parseHostPort(options.own)?.port ?? 0;
   for (const offset of Object.values(NATS_OFFSETS)) await checkPort(options.listenHost, masterPort + offset, PROGRAM);
   const path = join(options.directory, "nats.conf");

@@ -28,7 +28,7 @@ import { readGrowth } from "./growth-file.js";
 import { claimDirectory, waitForDirectoryLocks } from "./machine-directory.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 import type { MasterInput } from "./master-program.js";
-import { checkNatsServer, natsServerStarter } from "./nats-server.js";
+import { checkNatsServer, prepareNatsServer } from "./nats-server.js";
 import { progressText } from "./progress.js";
 
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
@@ -116,7 +116,7 @@ async function startNats(machine: Machine): Promise<void> {
   checkNatsServer();
   const { data, host, listenHost = host } = config.values;
   const tls = securityOf(master.values)?.mutualTls;
-  const starter = await natsServerStarter({
+  const starter = await prepareNatsServer({
     masters: withNats,
     own: master.raftAddress,
     listenHost,

@@ -49,6 +49,6 @@ export function enableHostNames(output: Output, admin: MasterClient): void {
 }
 
 /** Fetches the hosts from the masters, and returns the replacer of `createShortHostIdReplacer` for them. */
-export async function hostNames(admin: MasterClient): Promise<HostIdReplacer> {
+export async function fetchHostIdReplacer(admin: MasterClient): Promise<HostIdReplacer> {
   return createShortHostIdReplacer(await admin.hosts());
 }

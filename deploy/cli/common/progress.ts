@@ -7,10 +7,10 @@ const INTERVAL_MS = 5_000;
  * A function that prints a progress line if one is due. Call it after each item. It needs no timer, so it also works in
  * a synchronous loop.
  */
-export type ShowProgress = (text: () => string) => void;
+export type ProgressPrinter = (text: () => string) => void;
 
 /** Returns a function that prints a progress line to stderr, at most once per `INTERVAL_MS`. */
-export function createProgressPrinter(output: Pick<Output, "json" | "note">): ShowProgress {
+export function createProgressPrinter(output: Pick<Output, "json" | "note">): ProgressPrinter {
   let shownMs = performance.now();
   return (text) => {
     // Print nothing with --json, because programs then read errors from stderr.

@@ -17,7 +17,7 @@ import { readConfigFile } from "./config-file.js";
 export type Flags = Readonly<Record<string, unknown>>;
 
 /** The type of the function `addSettings`, which adds a command-line option for each setting of a process. */
-export type AddSettings = (command: Command, kind: ProcessKind) => Command;
+export type SettingsOptionAdder = (command: Command, kind: ProcessKind) => Command;
 
 /** Adds one option per setting, and shorter forms of some. */
 export function addSettings(command: Command, kind: ProcessKind): Command {

@@ -3,7 +3,7 @@ import { OpError } from "../../../shared/errors.js";
 import { SHARDS_MAX } from "../../server/names.js";
 
 /** Parses `--shards`. Returns undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
-export function shardsOfFlag(flag: unknown): number | "auto" | undefined {
+export function parseShardsFlag(flag: unknown): number | "auto" | undefined {
   if (flag === undefined || flag === "auto") return flag;
   const count = Number(flag);
   if (/^\d+$/.test(String(flag)) && count >= 1 && count <= SHARDS_MAX) return count;

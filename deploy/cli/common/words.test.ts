@@ -5,7 +5,7 @@ import { Access } from "../../../shared/access/index.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { fakeMasters } from "../../../test/kit/fake-masters.js";
-import { membersFlag } from "../admin/data.js";
+import { parseMembersFlag } from "../admin/data.js";
 import { readValueArgument, runKv, valueFields } from "../admin/kv.js";
 import { listShards } from "../admin/shard.js";
 import { showOperations } from "../admin/show.js";
@@ -150,15 +150,15 @@ test("numbers and durations are read strictly", () => {
 
 test("members of an import are distinct replicas with addresses", () => {
   assert.deepEqual(
-    [...membersFlag("5=a:1, 6=[::1]:2,")],
+    [...parseMembersFlag("5=a:1, 6=[::1]:2,")],
     [
       [5, "a:1"],
       [6, "[::1]:2"],
     ],
   );
-  assert.deepEqual([...membersFlag(`5=${A.toUpperCase()}`)], [[5, A]]);
+  assert.deepEqual([...parseMembersFlag(`5=${A.toUpperCase()}`)], [[5, A]]);
   for (const text of ["", "5", "5=a:1;6=b:2", "5=a:1 6=b:2", "5=a:1,5=b:1", "5=127.0.0.1", "5=a:1=b:2", "x=a:1"]) {
-    assert.throws(() => membersFlag(text), refused("DL_ERR_INVALID_ARGUMENT", /members /), text);
+    assert.throws(() => parseMembersFlag(text), refused("DL_ERR_INVALID_ARGUMENT", /members /), text);
   }
 });
 

@@ -3,9 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseReadyLine } from "../local/child-process.js";
 import { leaderFirst } from "./demo-leaders.js";
-import { painter, renderPhase, renderStatus, type StatusSnapshot, withThousandsSeparators } from "./demo-render.js";
+import {
+  createStylePainter,
+  renderPhase,
+  renderStatus,
+  type StatusSnapshot,
+  withThousandsSeparators,
+} from "./demo-render.js";
 
-const plain = painter(false);
+const plain = createStylePainter(false);
 
 test("phases show a check mark, a cross, or that they are in progress", () => {
   assert.equal(renderPhase({ text: "x", tookMs: 1_234, failed: false }, plain), "✔ x  1.2 s");

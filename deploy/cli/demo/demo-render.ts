@@ -40,7 +40,7 @@ type Style = Parameters<typeof styleText>[0];
 type Paint = (style: Style, text: string) => string;
 
 /** Returns a function that styles a string for the terminal, or leaves it unchanged if `colors` is false. */
-export function painter(colors: boolean): Paint {
+export function createStylePainter(colors: boolean): Paint {
   return colors ? (style, text) => styleText(style, text, { validateStream: false }) : (_style, text) => text;
 }
 

@@ -4,8 +4,8 @@
  */
 import { stripVTControlCharacters } from "node:util";
 import {
+  createStylePainter,
   type PhaseLine,
-  painter,
   renderPhase,
   renderStatus,
   renderTotals,
@@ -45,7 +45,7 @@ class TextView implements DemoView {
   readonly #out: NodeJS.WriteStream;
   readonly #json: boolean;
   readonly #live: boolean;
-  readonly #paint: ReturnType<typeof painter>;
+  readonly #paint: ReturnType<typeof createStylePainter>;
   #open: { readonly text: string; readonly startMs: number } | undefined;
   #status: StatusSnapshot | undefined;
   #shownStatusMs = 0;
@@ -57,7 +57,7 @@ class TextView implements DemoView {
     this.#out = out;
     this.#json = json;
     this.#live = out.isTTY === true && process.env["TERM"] !== "dumb";
-    this.#paint = painter(this.#live && process.env["NO_COLOR"] === undefined);
+    this.#paint = createStylePainter(this.#live && process.env["NO_COLOR"] === undefined);
   }
 
   phase(text: string): void {

@@ -7,7 +7,7 @@ import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { type HostIdReplacer, hostNames } from "../common/host-names.js";
+import { fetchHostIdReplacer, type HostIdReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import { POLL_MS } from "../common/output.js";
 import { checkType, type ObjectSelector } from "./repair.js";
@@ -40,7 +40,7 @@ export function showErrors(call: Call, { keyspace, type, key }: ObjectSelector, 
     const { failing, failingCount, givenUp = [], givenUpCount = 0, calls, unanswered } = report;
     if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)
       await checkType(client, type);
-    const named = await hostNames(call.admin);
+    const named = await fetchHostIdReplacer(call.admin);
     if (flags.follow === true) return await follow(call, { report, ask, named }, flags.signal);
     if (output.json) output.line(valueToJson({ keyspace, ...report }));
     else {

@@ -22,7 +22,7 @@ interface Selection {
  * Resolves to an iterable of the keyspace's objects in the backup. It verifies all shards before it resolves, so that a
  * damaged backup exports nothing.
  */
-export async function storedObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
+export async function readBackupObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
   const { keyspace, type, force, directory } = selection;
   const backup = await StoredBackup.open(call, selection.from);
   backup.demandComplete(call, force);

@@ -16,14 +16,14 @@ import { slotOf } from "../../../shared/codec/slots.js";
 import { detailOf, isOpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
-import type { ShowProgress } from "../common/progress.js";
+import type { ProgressPrinter } from "../common/progress.js";
 import { readObjectLines } from "./lines.js";
 
 /** A file of objects, one per line, that is being imported. */
 export class ImportFile {
   readonly #file: string;
   readonly #types: readonly string[] | undefined;
-  readonly #progress: ShowProgress | undefined;
+  readonly #progress: ProgressPrinter | undefined;
   /** The line that was read last. */
   #number = 0;
   /** Numbers of objects that the first pass has checked, and has left out because of their type. */
@@ -31,7 +31,7 @@ export class ImportFile {
   leftOut = 0;
 
   /** Without `types` all lines are imported. */
-  constructor(file: string, types: readonly string[] | undefined, progress?: ShowProgress) {
+  constructor(file: string, types: readonly string[] | undefined, progress?: ProgressPrinter) {
     if (types?.length === 0) throw invalid("--type is empty, expected the names of types, separated by commas");
     this.#file = file;
     this.#types = types;

@@ -5,7 +5,7 @@ import { invalid } from "../../../shared/input/arguments.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
-import { hostNames } from "../common/host-names.js";
+import { fetchHostIdReplacer } from "../common/host-names.js";
 import { withKeyspace } from "../common/objects.js";
 import type { Output } from "../common/output.js";
 import { callText, failureLines, timeText } from "./errors.js";
@@ -30,7 +30,7 @@ export async function getObject(call: Call, { keyspace, type, key }: NamedObject
     return found;
   });
   if (output.json) output.line(valueToJson({ keyspace, ...object }));
-  else if (isThere(object)) printObject(output, object, await hostNames(call.admin));
+  else if (isThere(object)) printObject(output, object, await fetchHostIdReplacer(call.admin));
   else output.note(escapeControlChars(`${type} ${JSON.stringify(key)} not found in keyspace ${keyspace}`));
   return isThere(object) ? EXIT.ok : EXIT.failed;
 }

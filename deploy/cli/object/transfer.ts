@@ -63,9 +63,9 @@ export async function exportObjects(
   if (from !== undefined && ((flags.at ?? flags.changedAfter) !== undefined || isArchive(from))) {
     mark = await exportArchive(call, { ...flags, from, keyspace, file }, onExported);
   } else if (from !== undefined) {
-    const { storedObjects } = await import("./from-backup.js");
+    const { readBackupObjects } = await import("./from-backup.js");
     const directory = resolve(dirname(file ?? "."));
-    await write(await storedObjects(call, { from, keyspace, type, force, directory }));
+    await write(await readBackupObjects(call, { from, keyspace, type, force, directory }));
   } else {
     await withKeyspace(call, keyspace, async (client) => {
       const shards = await client.status();

@@ -14,7 +14,7 @@ import { runHostStartHooks } from "./host-start.js";
 import { joinMasters } from "./join-masters.js";
 import { combineErrorHandlers } from "./module-errors.js";
 import type { ProcessLifecycle } from "./process-lifecycle.js";
-import { listenOption, processEnv } from "./process-setup.js";
+import { createProcessEnv, listenOption } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
 
 /**
@@ -61,7 +61,7 @@ export async function openNodeHost({
   notReady,
   onCaughtUp,
 }: OpenNodeHostOptions): Promise<ReadyHost> {
-  const { env, registry } = processEnv(output, values, logFields);
+  const { env, registry } = createProcessEnv(output, values, logFields);
   const apps = await loadApps(values.apps);
   const addresses = addressesOf(values);
   const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};

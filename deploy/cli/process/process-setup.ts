@@ -12,7 +12,7 @@ import { loggerOf } from "./logger.js";
  * Creates the `Env` (clock, timers, logger and so on) and the metrics registry of a long-running process. `logFields`
  * are added to every line of its log.
  */
-export function processEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
+export function createProcessEnv(output: Output, settings: MasterConfig | NodeHostConfig, logFields = {}): ProcessEnv {
   const registry = new ProcessMetrics();
   const logger = loggerOf(output, settings.logLevel).child(logFields);
   const open = unprotectedAddresses(settings);

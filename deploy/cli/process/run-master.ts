@@ -40,7 +40,7 @@ import { loggerOf } from "./logger.js";
 import { withReachablePorts } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
-import { connectBus, listenOption, processEnv } from "./process-setup.js";
+import { connectBus, createProcessEnv, listenOption } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
@@ -120,7 +120,7 @@ export interface MasterContext {
 export async function openMaster(context: MasterContext): Promise<Master> {
   const { output, values, lifecycle, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
-  const { env, registry } = processEnv(output, values);
+  const { env, registry } = createProcessEnv(output, values);
   const addresses = addressesOf(values);
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};

@@ -21,7 +21,7 @@ import { withMemberFlags } from "../admin/shard-defaults.js";
 import { growthLines, waitForKeyspaceSplits } from "../admin/split.js";
 import type { Call, Run } from "../common/call.js";
 import { type Output, stateCell } from "../common/output.js";
-import { shardsOfFlag } from "../common/shard-count.js";
+import { parseShardsFlag } from "../common/shard-count.js";
 import { given, type MemberFlags, membersOfFlags } from "../common/words.js";
 import { addRestoredKeyspaceCommands } from "./backup.js";
 import { addObjectVerbs } from "./object.js";
@@ -118,7 +118,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
     throw invalid("--change-log must wait for the shards: leave out --no-wait");
   await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
-  const shards = given({ shards: shardsOfFlag(flags.shards), existingShards: flags.existing });
+  const shards = given({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
   const options = { app: appNameForStorage(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
   const { created, plan: steps } = await admin.detailed.createKeyspace(name, options);
   const answers = () => untilCreated(call, async () => (await admin.keyspace(name)).shards);
@@ -202,7 +202,7 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
 async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Promise<void> {
   const { output, admin } = call;
   const bound = parseChangeLogFlag(flags.changeLog);
-  const shards = shardsOfFlag(flags.shards);
+  const shards = parseShardsFlag(flags.shards);
   if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
     throw invalid(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }

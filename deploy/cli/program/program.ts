@@ -26,7 +26,7 @@ import { EXIT, failureReportOf, parseInvocation } from "../common/failure.js";
 import { enableHostNames } from "../common/host-names.js";
 import { masterAddresses } from "../common/masters.js";
 import { Output } from "../common/output.js";
-import type { AddSettings, Flags } from "../common/settings.js";
+import type { Flags, SettingsOptionAdder } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
 import type { DevFlags } from "../dev/dev.js";
 import type { InitFlags } from "../local/init.js";
@@ -72,7 +72,7 @@ export async function runCli(args: readonly string[]): Promise<number> {
  */
 const WITH_SETTINGS: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "config", "completion"]);
 
-async function settingsFor(args: readonly string[]): Promise<AddSettings> {
+async function settingsFor(args: readonly string[]): Promise<SettingsOptionAdder> {
   if (!args.some((word) => WITH_SETTINGS.has(word))) return (command) => command;
   const { addSettings } = await import("../common/settings.js");
   return addSettings;
@@ -81,7 +81,7 @@ async function settingsFor(args: readonly string[]): Promise<AddSettings> {
 type Done = (code: number) => void;
 
 /** Builds all commands with their options. `done` receives the exit code. */
-export function buildProgram(done: Done, addSettings: AddSettings): Command {
+export function buildProgram(done: Done, addSettings: SettingsOptionAdder): Command {
   const program = new Command("drumline")
     .description("Multi-group Raft for Node.js, with automatic replica placement and repair")
     .version(programVersion(), "--version", "print the version")
@@ -186,7 +186,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
   }
 }
 
-function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void {
+function addRunVerbs(program: Command, run: Run, addSettings: SettingsOptionAdder): void {
   program
     .command("demo")
     .description("run a local cluster, and watch it recover from a crashed host and a hung host")
@@ -250,7 +250,7 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
   );
 }
 
-function addConfigVerbs(program: Command, run: Run, addSettings: AddSettings): void {
+function addConfigVerbs(program: Command, run: Run, addSettings: SettingsOptionAdder): void {
   const print = program
     .command("config")
     .description("show the configuration")

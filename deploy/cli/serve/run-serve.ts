@@ -3,7 +3,7 @@ import { checkStorage } from "../../../shared/types/storage.js";
 import { parseChangeLogFlag } from "../../server/change-log.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
-import { shardsOfFlag } from "../common/shard-count.js";
+import { parseShardsFlag } from "../common/shard-count.js";
 
 /** Runs until the process is told to stop, and then exits. */
 export async function runServe(
@@ -15,7 +15,7 @@ export async function runServe(
   const { shards, storage, changeLog, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
   const keyspace = {
-    shards: shardsOfFlag(shards),
+    shards: parseShardsFlag(shards),
     storage: checkStorage(storage),
     changeLog: parseChangeLogFlag(changeLog),
   };

@@ -6,7 +6,7 @@ import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { KeyspaceRecord, ShardSpec } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { waitsText } from "../wait-text.js";
-import { type AutoSplit, autoSplit, firstShardCount } from "./auto-shards.js";
+import { type AutoSplit, chooseAutoSplit, firstShardCount } from "./auto-shards.js";
 
 const MB = 1_000_000;
 
@@ -27,7 +27,7 @@ function ask(world: World, change: Partial<KeyspaceRecord> = {}): AutoSplit | un
   const view = world.view();
   const keyspace = view.db.keyspaces.get("main");
   assert.ok(keyspace !== undefined);
-  return autoSplit(new PlanContext(view, view.detector.effectiveMs, 0), { ...keyspace, ...change });
+  return chooseAutoSplit(new PlanContext(view, view.detector.effectiveMs, 0), { ...keyspace, ...change });
 }
 
 function waiting(world: World): string {

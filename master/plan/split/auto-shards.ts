@@ -27,7 +27,7 @@ import { findBrokenPlacementRule } from "../placement/placement.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf, splitWeightText } from "./pause.js";
+import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf } from "./pause.js";
 
 /**
  * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. A reported
@@ -75,7 +75,7 @@ export function firstShardCount(view: PlanView, spec: ShardSpec): number {
  * Returns the shard that should be split next, or why a due split has to wait. Undefined if the keyspace has all the
  * shards that it needs. Must only be called while none of the keyspace's shards is being split.
  */
-export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
+export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
   if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
   const parts = partsOf(ctx, keyspace);
   const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
@@ -150,7 +150,7 @@ function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Par
   large.sort((a, b) => b.weight - a.weight);
   const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
   return large.map((part) => {
-    const reason = `shard ${part.shardId} has grown to ${splitWeightText(part.load, storageOf(keyspace.spec.app))}`;
+    const reason = `shard ${part.shardId} has grown to ${describeSplitSize(part.load, storageOf(keyspace.spec.app))}`;
     return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
   });
 }

@@ -9,7 +9,7 @@ import { buildCommitAction } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView } from "../types.js";
 import { waitText } from "../wait-text.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { autoSplit } from "./auto-shards.js";
+import { chooseAutoSplit } from "./auto-shards.js";
 import { expectedPauseMs, secondsText } from "./pause.js";
 import {
   keyspaceObstacle,
@@ -91,7 +91,7 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
   const found = keyspaceObstacle(ctx, keyspace);
   const obstacle = found && refusalOf(found);
   if (wanted === "auto") {
-    const next = autoSplit(ctx, keyspace);
+    const next = chooseAutoSplit(ctx, keyspace);
     const now =
       next === undefined ? [] : ["kind" in next ? waitText(next) : `shard ${next.shardId} is split: ${next.reason}`];
     return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
@@ -147,7 +147,7 @@ function nextSplit(ctx: PlanContext, keyspace: KeyspaceRecord): PlannedSplit | G
 }
 
 function autoWishes(ctx: PlanContext, keyspace: KeyspaceRecord): SplitCandidate[] | GrowthWait {
-  const next = autoSplit(ctx, keyspace);
+  const next = chooseAutoSplit(ctx, keyspace);
   if (next === undefined || "kind" in next) return next ?? [];
   return [{ keyspace, ...next }];
 }

@@ -49,7 +49,7 @@ export function pauseText(expectedMs: number): string {
  * Returns a phrase that says how large a shard is, for a message about its split. The phrase gives the number of items
  * if that number determines how long the split takes (see `splitWeightOf`), and otherwise the size in bytes.
  */
-export function splitWeightText(load: ShardLoad | undefined, storage: ObjectStorage): string {
+export function describeSplitSize(load: ShardLoad | undefined, storage: ObjectStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
   return splitWeightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }

@@ -21,7 +21,7 @@ import { applyShardRules } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
 import { splitPreparingOnHost, whyNoCapacityForSplit } from "./capacity.js";
-import { expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightText } from "./pause.js";
+import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX } from "./pause.js";
 
 /**
  * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
@@ -117,7 +117,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
-      `it has ${splitWeightText(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
+      `it has ${describeSplitSize(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
     ],
     cautions,
   };

@@ -12,7 +12,7 @@ import type { PlanContext } from "../context.js";
 import { buildCommitAction } from "../repair/host-requests.js";
 import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
 import type { PlanView } from "../types.js";
-import { wasSplitText } from "../wait-text.js";
+import { describeSplitChildren } from "../wait-text.js";
 import type { UnknownSplitState } from "../waits.js";
 
 /**
@@ -29,7 +29,7 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
   if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
   if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
   return outcomeWithAction(
-    buildCommitAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, wasSplitText(ids)),
+    buildCommitAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, describeSplitChildren(ids)),
     "recording its split",
   );
 }

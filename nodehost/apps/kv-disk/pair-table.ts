@@ -15,7 +15,11 @@
 
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { type ChangeAccount, changedPageBytes, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
+import {
+  changedPageBytes,
+  type StoreBudgetAccount,
+  UncommittedChangeBudget,
+} from "../../../shared/types/change-budget.js";
 import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { extendPairHash, StateHash, startPairHash } from "../kv/kv-hash.js";
@@ -32,7 +36,7 @@ import {
   type Pair,
   type TableTotals,
 } from "./pair-codec.js";
-import { corrupt, type OpenTable, openTable, type PairDb, readError } from "./table-open.js";
+import { corrupt, type OpenedKvTable, openTable, type PairDb, readError } from "./table-open.js";
 
 /**
  * A layer, which is a set of changes in memory, is written to LMDB at this size at the latest, so that one transaction
@@ -55,11 +59,11 @@ interface Layer {
 
 /** The key-value pairs of one `kv-disk` replica: those in LMDB, and the newer changes that are still in memory. */
 export class PairTable implements KvPairs {
-  readonly #opened: OpenTable;
+  readonly #opened: OpenedKvTable;
   readonly #writer: LmdbWriter;
   readonly #db: PairDb;
   readonly #prefetcher: Prefetcher;
-  readonly #account: ChangeAccount;
+  readonly #account: StoreBudgetAccount;
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
   #layers: Layer[] = [newLayer()];
@@ -70,7 +74,7 @@ export class PairTable implements KvPairs {
   #flushedIndex: number;
   #flushing: Promise<void> | undefined;
 
-  private constructor(opened: OpenTable, account: ChangeAccount) {
+  private constructor(opened: OpenedKvTable, account: StoreBudgetAccount) {
     const { db, sums } = opened;
     this.#opened = opened;
     this.#writer = new LmdbWriter(opened.directory, opened.mark);
@@ -336,14 +340,14 @@ export class TableView {
   readonly index: number;
   readonly count: number;
   readonly hash: string;
-  readonly #table: OpenTable;
+  readonly #table: OpenedKvTable;
   readonly #transaction: Transaction;
   readonly #newer: ReadonlyMap<string, Pair | null>;
   #open = true;
   #scanned = 0;
 
   constructor(
-    table: OpenTable,
+    table: OpenedKvTable,
     transaction: Transaction,
     state: { index: number; count: number; hash: string; newer: ReadonlyMap<string, Pair | null> },
   ) {

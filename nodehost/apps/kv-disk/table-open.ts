@@ -32,7 +32,7 @@ const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 export type PairDb = RootDatabase<Buffer, Buffer>;
 
 /** A `kv-disk` table that has been opened: its LMDB database, and the totals from its metadata record. */
-export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | "isCold" | "isUnchecked"> {
+export interface OpenedKvTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | "isCold" | "isUnchecked"> {
   readonly db: PairDb;
   readonly directory: string;
   /** File name for error messages. */
@@ -45,8 +45,8 @@ export interface OpenTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | 
  * Opens and verifies a table, and clears it if a restore from a snapshot was interrupted. Rejects with
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
  */
-export function openTable(directory: string, options?: OpenOptions): Promise<OpenTable> {
-  const read = async (opened: CheckedLmdb): Promise<OpenTable> => {
+export function openTable(directory: string, options?: OpenOptions): Promise<OpenedKvTable> {
+  const read = async (opened: CheckedLmdb): Promise<OpenedKvTable> => {
     const isQuick = opened.bytes <= SMALL_BYTES && opened.isUnchecked?.() !== true;
     const sums = await readTable(opened, opened.isUnclean || isQuick);
     return { ...opened, sums };
@@ -55,7 +55,7 @@ export function openTable(directory: string, options?: OpenOptions): Promise<Ope
 }
 
 async function readTable(
-  { db, directory, file }: Pick<OpenTable, "db" | "directory" | "file">,
+  { db, directory, file }: Pick<OpenedKvTable, "db" | "directory" | "file">,
   sumUp: boolean,
 ): Promise<TableTotals> {
   const found = db.get(METADATA_KEY);

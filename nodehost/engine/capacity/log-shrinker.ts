@@ -6,7 +6,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import type { DiskState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
-import type { CanShrink, ReportsDiskUsage } from "../../logdb/types.js";
+import type { ReportsDiskUsage, ShrinkableLog } from "../../logdb/types.js";
 import type { HostedReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
@@ -29,7 +29,7 @@ const RETRY_MS = 3_000;
 
 export interface LogShrinkerPorts {
   readonly env: Pick<Env, "now" | "logger">;
-  readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & ReportsDiskUsage & CanShrink;
+  readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & ReportsDiskUsage & ShrinkableLog;
   running(key: ReplicaKey): HostedReplica | undefined;
 }
 

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { DeadlineWheel, type Timed, UNARMED } from "./deadlines.js";
+import { DeadlineWheel, type ItemWithDeadline, UNARMED } from "./deadlines.js";
 
-class Item implements Timed {
+class Item implements ItemWithDeadline {
   readonly name: number;
   armedSlot = UNARMED;
   /** Number of reads of the deadline. */

@@ -11,7 +11,7 @@ const SLOTS = 256;
 export const UNARMED = -1;
 
 /** An item with a deadline, which a `DeadlineWheel` can schedule. */
-export interface Timed {
+export interface ItemWithDeadline {
   /** Infinity = no deadline until the item is armed again. */
   readonly deadlineMs: TimeMs;
   /** The slot in which the wheel has placed this item; UNARMED at first. Only the wheel changes it. */
@@ -24,7 +24,7 @@ export interface Timed {
  * deadline that keeps moving, as on a follower that gets heartbeats, therefore costs one check per deadline and not one
  * per move.
  */
-export class DeadlineWheel<T extends Timed> {
+export class DeadlineWheel<T extends ItemWithDeadline> {
   readonly #tickMs: number;
   readonly #slots: T[][] = Array.from({ length: SLOTS }, () => []);
   /** The slot to check next. It can be checked several times during its tick. */

@@ -178,11 +178,11 @@ export function readStoredObjects(
   work: SnapshotInventory,
   spareDirectory?: string,
 ): AsyncIterable<readonly ObjectRecord[]> {
-  return spooledObjects(payload, work, new RowSpool(undefined, spareDirectory));
+  return readObjectsWithSpool(payload, work, new RowSpool(undefined, spareDirectory));
 }
 
 /** Like `readStoredObjects`, but keeps the rows in the given spool until their objects are yielded. */
-export async function* spooledObjects(
+export async function* readObjectsWithSpool(
   payload: () => Chunks,
   work: SnapshotInventory,
   spool: RowSpool,

@@ -45,7 +45,7 @@ import { checkAlarmTime } from "../run/context.js";
 import { declarationOf } from "../run/declarations.js";
 import { checkStillRuns } from "../run/gate.js";
 import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { answerBindingOf, checkId, storedResult } from "../state/answers.js";
+import { answerBindingOf, checkCallId, storedResult } from "../state/answers.js";
 import { countTimers, type ImportRule, importEntry, progressEntry, releaseEntry } from "../state/apply-import.js";
 import { type DataChanges, INDEX_FAILURE_MARKER, sweepEntry } from "../state/data-changes.js";
 import { type FinalFailure, replaceEntry } from "../state/given-up.js";
@@ -192,7 +192,7 @@ async function importPage(
     return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
   }
   const now = shardTime(replica);
-  checkId(id);
+  checkCallId(id);
   checkDeadlineNotTooFar(id, now);
   const binding = answerBindingOf(call, id, now);
   const stored = (): ObjectAnswer | undefined => {

@@ -6,7 +6,7 @@ import {
   type DataRoute,
 } from "../../../shared/client/objects/data-calls.js";
 import { createIndexRetrySchedule } from "../../../shared/client/objects/find-wait.js";
-import type { FindSplitSuccessors } from "../../../shared/client/objects/successors.js";
+import type { SplitSuccessorFinder } from "../../../shared/client/objects/successors.js";
 import { OpError } from "../../../shared/errors.js";
 import { invalid } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -49,12 +49,12 @@ function optionsIn({ args }: ObjectCall): unknown {
 
 interface FoundShards {
   readonly shardIds: readonly ShardId[];
-  readonly successors: FindSplitSuccessors;
+  readonly successors: SplitSuccessorFinder;
   readonly timeoutMs: number;
 }
 
 /** Runs `find` across the shards of a keyspace, and resolves to the hits as a JSON array. */
-export async function findJson(
+export async function runFindAsJson(
   route: DataRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,

@@ -25,7 +25,7 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { envOf } from "../host.js";
 import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
-import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
+import { followEvents, runFindAsJson, type ServerEvent } from "./data-requests.js";
 import { type Failure, failureOf, HttpError, RETRY_SECONDS } from "./failure.js";
 import { CallerTimeoutEstimator } from "./hang-ups.js";
 import { OpenCalls } from "./open-calls.js";
@@ -236,7 +236,7 @@ class Gateway {
     if (watch === undefined) {
       const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
       const successors = slots.successorsWithin(this.#timeoutMs);
-      const json = await findJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (warning) =>
+      const json = await runFindAsJson(route, { shardIds, successors, timeoutMs: this.#timeoutMs }, call, (warning) =>
         addWarning(response, warning),
       );
       this.#send(exchange, { status: 200, json });

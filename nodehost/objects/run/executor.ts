@@ -27,7 +27,7 @@ import type { AcceptedWrites } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
-import { SWEEP_MS as ANSWERS_SWEEP_MS, answerBindingOf, checkId, storedResult } from "../state/answers.js";
+import { SWEEP_MS as ANSWERS_SWEEP_MS, answerBindingOf, checkCallId, storedResult } from "../state/answers.js";
 import type { ObjectName } from "../state/expiry.js";
 import { type Answer, type AnswerBinding, AnswerKind, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
@@ -242,7 +242,7 @@ export class Executor {
         "isCommand",
         `${STABLE_ERROR_PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
       );
-    checkId(id);
+    checkCallId(id);
     checkDeadlineNotTooFar(id, arrival.timeMs);
     if (this.#openCount >= LIMITS.objectCallsMax) {
       this.#parts.slices.meter.addRejected(shardId, 1, "host");

@@ -341,7 +341,7 @@ export function storedResult(
 }
 
 /** Throws if a call id is invalid. */
-export function checkId({ client, number, latestMs, confirmed }: CallId): void {
+export function checkCallId({ client, number, latestMs, confirmed }: CallId): void {
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
   if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
   const expected = `a client of 1 to ${CLIENT_CHARS_MAX} characters, a number from 1, and integers from 0 for the rest`;

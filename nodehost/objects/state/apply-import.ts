@@ -16,7 +16,7 @@ import type { TaskApplyContext } from "./apply-tasks.js";
 import { beginEntry, EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
-import { type AppliedOutcome, type ApplyOutcome, StateChange } from "./outcome.js";
+import { type AppliedOutcome, type OutcomeApplier, StateChange } from "./outcome.js";
 import { latin1Of } from "./stored-object.js";
 import { isEffectOrResult, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
@@ -79,8 +79,8 @@ export function progressEntry(id: string, progress: string): Uint8Array {
 export function applyImport(
   state: () => TaskApplyContext,
   r: ValueReader,
-  perform: ApplyOutcome,
-  applyAll: (outcomes: ValueReader, kind: number, apply: ApplyOutcome) => unknown,
+  perform: OutcomeApplier,
+  applyAll: (outcomes: ValueReader, kind: number, apply: OutcomeApplier) => unknown,
 ): Uint8Array {
   const [failure, rules, outcomes] = [readFinalFailure(r), r.items(readRule), new ValueReader(r.blob())];
   const kind = readKind(outcomes);

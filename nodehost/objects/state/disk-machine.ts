@@ -23,7 +23,13 @@ import type {
   SnapshotSink,
   SnapshotSource,
 } from "../../rsm/state-machine.js";
-import { DiskStore, type LmdbRewrite, lmdbOpener, type OpenLmdb, type RewriteQueue } from "../table/disk-store.js";
+import {
+  DiskStore,
+  type LmdbOpenFunction,
+  type LmdbRewrite,
+  lmdbOpener,
+  type RewriteQueue,
+} from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
@@ -58,7 +64,7 @@ export interface DiskOptions extends MachineOptions {
   readonly cache: SlotCache;
   readonly inTurn?: RewriteQueue;
   /** Replaces the function that opens LMDB, so that a simulation can supply its own disk. */
-  readonly openLmdb?: OpenLmdb;
+  readonly openLmdb?: LmdbOpenFunction;
 }
 
 interface Opened {
@@ -267,7 +273,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     await this.#disk?.close();
   }
 
-  #openStore(open: OpenLmdb): Promise<DiskStore> {
+  #openStore(open: LmdbOpenFunction): Promise<DiskStore> {
     const { directory, cache, openLmdb = open } = this.#options;
     return DiskStore.open(directory, cache, (found) => this.#onDamage(found), openLmdb);
   }

@@ -69,7 +69,7 @@ import { fireNamed } from "./expiry.js";
 import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
 import { activeHold, applyBackupHold, type BackupHolds, readHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
-import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange, storesNothing } from "./outcome.js";
+import { type AppliedOutcome, EntryReader, type OutcomeApplier, StateChange, storesNothing } from "./outcome.js";
 import { patchState } from "./patch-state.js";
 import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
@@ -598,7 +598,7 @@ export abstract class ShardMachine {
    * Applies one outcome. Returns false and changes nothing if the outcome no longer fits the state, for example because
    * its object has changed since the commands ran.
    */
-  readonly #perform: ApplyOutcome = (outcome, reader, end) => {
+  readonly #perform: OutcomeApplier = (outcome, reader, end) => {
     const { type, key, revision, calls, tasks, sent, alarmMs, taskChanges } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;

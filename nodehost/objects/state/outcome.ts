@@ -200,7 +200,7 @@ export class EntryReader {
     this.count = r.varint();
   }
 
-  next(apply: ApplyOutcome): boolean {
+  next(apply: OutcomeApplier): boolean {
     const r = this.#reader;
     if (!r.skips(this.#type)) this.#type = this.#shared(r.text());
     const type = this.#type;
@@ -260,7 +260,7 @@ export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls
  * A function that applies one outcome. It may read its state change from `reader` up to the offset `end`. Returns false
  * if the outcome no longer fits the state.
  */
-export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
+export type OutcomeApplier = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
 
 /** Converts a stored answer back to the form that the executor uses. */
 export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {

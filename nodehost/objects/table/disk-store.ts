@@ -54,7 +54,7 @@ export interface Summary {
 
 export type { LmdbRewrite, RewriteQueue };
 /** The type of the function that opens an LMDB directory. */
-export type OpenLmdb = typeof openCheckedLmdb;
+export type LmdbOpenFunction = typeof openCheckedLmdb;
 type OpenTable = Pick<
   DiskTable<unknown>,
   "changedBytes" | "changes" | "loadedPageBytes" | "totals" | "write" | "release"
@@ -66,7 +66,7 @@ export function countOf({ counts }: Totals): number {
 }
 
 /** Returns a function that opens an LMDB directory with these options. */
-export function lmdbOpener(options: OpenOptions): OpenLmdb {
+export function lmdbOpener(options: OpenOptions): LmdbOpenFunction {
   return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
 }
 

@@ -6,7 +6,7 @@
 import type { drumline } from "#gen/drumline.js";
 import { OpError } from "../../errors.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
-import type { CallMasters } from "./names.js";
+import type { MastersCaller } from "./names.js";
 import { type ManagedShard, shardFromWire } from "./views.js";
 
 /** Selects shards. A shard must match all fields that are given. */
@@ -34,7 +34,7 @@ const AT_ONCE = 8;
  * shard matches.
  */
 export async function changeShards(
-  ask: CallMasters,
+  ask: MastersCaller,
   selection: ShardSelection,
   request: drumline.v1.UpdateShardRequest.$Properties,
 ): Promise<readonly ChangedShard[]> {
@@ -61,7 +61,7 @@ export async function changeShards(
 }
 
 async function selectedShards(
-  ask: CallMasters,
+  ask: MastersCaller,
   { named, app, place }: ShardSelection,
 ): Promise<readonly ManagedShard[]> {
   const pattern = named === undefined ? undefined : patternOf(named);
@@ -84,7 +84,7 @@ function patternOf(text: string): RegExp {
   return new RegExp(`^${parts.join(".*")}$`);
 }
 
-async function changeOne(ask: CallMasters, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
+async function changeOne(ask: MastersCaller, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
   const { plan, against } = await ask(MASTER_SERVICE.updateShard, request);
   return { shardId: request.shardId ?? 0, name, plan, against };
 }

@@ -3,5 +3,5 @@
 export { type MasterCallOptions, MasterCalls } from "./calls.js";
 export { type ChangedShard, changeShards, type ShardSelection } from "./change-many.js";
 export { INITIAL_SHARD_DEFAULTS, MEMBER_FIELDS, membersToWire } from "./members.js";
-export { type CallMasters, callerName, hostIdsOf, shardIdOf } from "./names.js";
+export { callerName, hostIdsOf, type MastersCaller, shardIdOf } from "./names.js";
 export * from "./views.js";

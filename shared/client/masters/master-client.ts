@@ -13,7 +13,6 @@ import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
-  type CallMasters,
   type ChangedShard,
   changeShards,
   eventFromWire,
@@ -25,6 +24,7 @@ import {
   MasterCalls,
   type MasterEvent,
   type MasterOperation,
+  type MastersCaller,
   membersToWire,
   operationFromWire,
   type ShardSelection,
@@ -684,7 +684,7 @@ export class MasterClient {
     this.#link.calls.close();
   }
 
-  async #hold(ask: CallMasters, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
+  async #hold(ask: MastersCaller, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
     const shardId = await resolveShardRef(ask, shard);
     const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
     return { shardId, holdUntilMs };

@@ -5,7 +5,7 @@ import { OpError } from "../../errors.js";
 import { invalid } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { type CallMasters, callerName, type MasterCalls, shardIdOf } from "./index.js";
+import { callerName, type MasterCalls, type MastersCaller, shardIdOf } from "./index.js";
 import { checkChangeOptions, checkQueryOptions, MASTER_OPTION_NAMES } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
@@ -30,7 +30,7 @@ export class MasterLink {
    * Like `ask`, for a request that changes something. It checks the options more strictly, and throws
    * DL_ERR_INVALID_ARGUMENT if the request would not do what they say.
    */
-  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): CallMasters {
+  change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): MastersCaller {
     checkChangeOptions(this.check, options, names);
     return this.ask(options, names);
   }
@@ -38,7 +38,7 @@ export class MasterLink {
   ask(
     options: ClientCallOptions | undefined,
     names: Readonly<Record<string, true>> = MASTER_OPTION_NAMES.call,
-  ): CallMasters {
+  ): MastersCaller {
     checkQueryOptions(this.check, options, names);
     const { timeoutMs = this.timeoutMs, signal } = options ?? {};
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
@@ -92,7 +92,7 @@ export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promi
 }
 
 /** Returns the id of a shard that is given by id or by name. Only a string is looked up on the masters. */
-export async function resolveShardRef(ask: CallMasters, shard: ShardRef): Promise<ShardId> {
+export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
   throw invalid(`shard is ${shard}, expected an id or a name`);
@@ -100,7 +100,7 @@ export async function resolveShardRef(ask: CallMasters, shard: ShardRef): Promis
 
 /** Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". */
 export async function resolveShardRefs(
-  ask: CallMasters,
+  ask: MastersCaller,
   shards: readonly ShardRef[] | undefined,
   all: string,
 ): Promise<ShardId[]> {

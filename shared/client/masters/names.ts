@@ -12,10 +12,13 @@ import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 const HOST_PREFIX_MIN = 4;
 
 /** A function that sends one gRPC request to the masters, and resolves to the reply; see calls.ts. */
-export type CallMasters = <Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent) => Promise<Got>;
+export type MastersCaller = <Sent, Got>(
+  method: Method<Sent, unknown, never, Got, false>,
+  request: Sent,
+) => Promise<Got>;
 
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
-export async function shardIdOf(ask: CallMasters, word: string): Promise<number> {
+export async function shardIdOf(ask: MastersCaller, word: string): Promise<number> {
   const name = word.trim();
   if (name === "") throw invalid(mismatch("shard", word, "an id or a name; drumline shard list shows both"));
   if (/^\d+$/.test(name)) {
@@ -32,7 +35,7 @@ export async function shardIdOf(ask: CallMasters, word: string): Promise<number>
  * the forms in which tables print hosts: `3@1b9d6bcd` and `1b9d6bcd…`. Throws DL_ERR_INVALID_ARGUMENT or
  * DL_ERR_HOST_NOT_FOUND.
  */
-export async function hostIdsOf(ask: CallMasters, words: readonly string[]): Promise<string[]> {
+export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): Promise<string[]> {
   const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
   return words.map((given) => {
     const word = given.trim().replace(/^\d+@(?=[0-9a-fA-F])|^[{("'<]|[…,;})"'>]+$/g, "");

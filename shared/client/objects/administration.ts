@@ -23,7 +23,7 @@ import {
   type FeedOptions,
   type RecordBatch,
 } from "./feed.js";
-import { type KeyspaceShardLookup, type SendWithId, withRetryAfterSplit, writePage } from "./import-route.js";
+import { type FixedIdSender, type KeyspaceShardLookup, withRetryAfterSplit, writePage } from "./import-route.js";
 import { type ClientConnections, findFailures, inspectObject } from "./inspect.js";
 import { askEachShard, readShardPages } from "./successors.js";
 import {
@@ -47,7 +47,7 @@ export interface AdministrationParts extends KeyspaceShardLookup {
    * Creates a call id, with which the shard deduplicates retries, and passes `use` a function that sends admin
    * operations under that id.
    */
-  withId<T>(shardId: ShardId, use: (send: SendWithId) => Promise<T>): Promise<T>;
+  withId<T>(shardId: ShardId, use: (send: FixedIdSender) => Promise<T>): Promise<T>;
   /** Sends an admin operation. If the host is too old to know the operation, no other replica is asked. */
   call(call: ObjectCall): Promise<ObjectAnswer>;
 }

@@ -38,7 +38,7 @@ const PASSED_MS = 1;
  * A function that makes all attempts of a command under one call id. The `outcome` of its error must take all these
  * attempts into account. It either returns a promise, or passes the result to `settler`.
  */
-export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
+export type CommandSender<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
 /** The time that a shard has reported, and when the report arrived, on the monotonic clock. */
 interface ReportedTime {
@@ -62,14 +62,14 @@ interface OpenId {
 class Command<T> implements Settler<T> {
   readonly #ids: CallIdAllocator;
   readonly #shardId: ShardId;
-  readonly #send: SendCommand<T>;
+  readonly #send: CommandSender<T>;
   readonly #endMs: number;
   #open: OpenId;
   #count = 1;
   #resolve: ((answer: T) => void) | undefined;
   #reject: ((error: unknown) => void) | undefined;
 
-  constructor(ids: CallIdAllocator, shardId: ShardId, timeoutMs: number, send: SendCommand<T>) {
+  constructor(ids: CallIdAllocator, shardId: ShardId, timeoutMs: number, send: CommandSender<T>) {
     this.#ids = ids;
     this.#shardId = shardId;
     this.#send = send;
@@ -135,7 +135,7 @@ export class CallIdAllocator {
   }
 
   /** Sends a command whose caller waits for at most `timeoutMs`. */
-  send<T>(shardId: ShardId, timeoutMs: number, send: SendCommand<T>): Promise<T> {
+  send<T>(shardId: ShardId, timeoutMs: number, send: CommandSender<T>): Promise<T> {
     return new Command(this, shardId, timeoutMs, send).run(timeoutMs);
   }
 

@@ -49,7 +49,7 @@ import {
 } from "./object-options.js";
 import { PageWindow } from "./page-window.js";
 import { createBrowserUserRoute, createServerCallerRoute, Route } from "./route.js";
-import { askEachShard, type FindSplitSuccessors, readShardPagesWithPrefetch } from "./successors.js";
+import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -128,7 +128,7 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
 export class KeyspaceClient extends Administration implements FeedClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
-  readonly #successors: FindSplitSuccessors;
+  readonly #successors: SplitSuccessorFinder;
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIdAllocator;

@@ -31,7 +31,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { DataRoute } from "./data-calls.js";
 import { decodeCursor, encodeCursor, type FeedPositions } from "./feed-cursor.js";
 import { ShardFeed } from "./shard-feed.js";
-import type { FindSplitSuccessors } from "./successors.js";
+import type { SplitSuccessorFinder } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 
 const CONCURRENT_SHARDS = 16;
@@ -60,7 +60,7 @@ export interface FeedShard {
 /** What the change feed needs from its client: access to the shards of one keyspace, and a clock. */
 export interface FeedKeyspaceAccess {
   readonly route: DataRoute;
-  readonly successors: FindSplitSuccessors;
+  readonly successors: SplitSuccessorFinder;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
   /** Returns the shards of the keyspace, in the order of their slots. */

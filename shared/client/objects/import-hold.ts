@@ -11,7 +11,7 @@ import { hasReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";
 import type { CallShardOperation } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
-import { askEachShard, type FindSplitSuccessors, readShardPages } from "./successors.js";
+import { askEachShard, readShardPages, type SplitSuccessorFinder } from "./successors.js";
 
 const WRITING = "writing";
 /** The prefix of the progress note after all objects are written. The checksum of all records follows it. */
@@ -26,7 +26,7 @@ export type ObjectName = { readonly type: string; readonly key: string };
  */
 export interface ImportKeyspaceAccess {
   shardIds(): Promise<readonly ShardId[]>;
-  readonly successors: FindSplitSuccessors;
+  readonly successors: SplitSuccessorFinder;
   readonly operate: CallShardOperation;
 }
 

@@ -13,11 +13,11 @@ import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { countWritten } from "./import-report.js";
-import type { FindSplitSuccessors } from "./successors.js";
+import type { SplitSuccessorFinder } from "./successors.js";
 
 /** Finds the shards of one keyspace: the shard that has a key, and the children of a shard that was split. */
 export interface KeyspaceShardLookup {
-  readonly successors: FindSplitSuccessors;
+  readonly successors: SplitSuccessorFinder;
   shardOf(key: string): Promise<ShardId>;
 }
 
@@ -25,14 +25,14 @@ export interface KeyspaceShardLookup {
  * A function that sends a call. All calls through one such function have the same call id, by which shards recognize a
  * retry.
  */
-export type SendWithId = (call: ObjectCall) => Promise<ObjectAnswer>;
+export type FixedIdSender = (call: ObjectCall) => Promise<ObjectAnswer>;
 
 /**
  * Writes one page of imported records to a shard. If the shard was split, the records are divided among its children.
  */
 export async function writePage(
   shards: KeyspaceShardLookup,
-  send: SendWithId,
+  send: FixedIdSender,
   shardId: ShardId,
   page: ImportPage,
 ): Promise<ImportPageResult> {

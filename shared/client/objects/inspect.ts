@@ -12,7 +12,7 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
-import { askEachShard, type FindSplitSuccessors, NO_SUCCESSORS } from "./successors.js";
+import { askEachShard, NO_SUCCESSORS, type SplitSuccessorFinder } from "./successors.js";
 import { timerFields } from "./timer-transfer.js";
 import type { CallShardOperation } from "./transfer.js";
 
@@ -53,7 +53,7 @@ export async function inspectObject(
  * does not answer is named in the report. Rejects only if no shard answers.
  */
 export async function findFailures(
-  links: ClientConnections & { readonly successors?: FindSplitSuccessors },
+  links: ClientConnections & { readonly successors?: SplitSuccessorFinder },
   operate: CallShardOperation,
   shardIds: readonly ShardId[],
   selection: TaskSelection,

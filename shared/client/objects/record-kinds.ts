@@ -37,7 +37,7 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
  * A function that warns about the imported record at `place`, such as "record 7", unless the same warning was already
  * given.
  */
-export type WarnAboutRecord = (place: string, text: string) => void;
+export type RecordWarningHandler = (place: string, text: string) => void;
 
 /** True unless the value is undefined or null. In imported records, both mean that the field is missing. */
 export function isGiven(value: unknown): boolean {

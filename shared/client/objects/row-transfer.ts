@@ -23,7 +23,13 @@ import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { PageWindow, RowPagePrefetcher } from "./page-window.js";
-import { countMismatchError, isGiven, nameOf, orphanedRecordsError, type WarnAboutRecord } from "./record-kinds.js";
+import {
+  countMismatchError,
+  isGiven,
+  nameOf,
+  orphanedRecordsError,
+  type RecordWarningHandler,
+} from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
 /**
@@ -157,7 +163,7 @@ interface Acceptance {
 export class RowImport {
   readonly #operate: CallShardOperation;
   readonly #writes: boolean;
-  readonly #warn: WarnAboutRecord;
+  readonly #warn: RecordWarningHandler;
   /** The rows whose object's record has not been read yet, by object and then by collection. */
   readonly #ahead = new Map<string, Map<string, Gathered>>();
   /** The collections that have rows in memory. */
@@ -175,7 +181,7 @@ export class RowImport {
    */
   readonly #versions = new Set<string>();
 
-  constructor(operate: CallShardOperation, writes: boolean, warn: WarnAboutRecord) {
+  constructor(operate: CallShardOperation, writes: boolean, warn: RecordWarningHandler) {
     this.#operate = operate;
     this.#writes = writes;
     this.#warn = warn;

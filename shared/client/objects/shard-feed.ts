@@ -30,18 +30,18 @@ const CHANGE_BYTES = 64;
 /** A page of one shard's changes, with its encoded size. */
 export type SizedChangesPage = ChangesPage<EncodedChange> & { readonly bytes: number };
 /** A function that requests one page of changes from a shard. */
-export type FetchChangesPage = (
+export type ChangesPageFetcher = (
   request: BacklogRequest & Pick<ChangesRequest, "position">,
 ) => Promise<SizedChangesPage>;
 
 /** Reads one shard's change log, page by page, for one reader of the change feed. */
 export class ShardFeed {
-  readonly #request: FetchChangesPage;
+  readonly #request: ChangesPageFetcher;
   #unread: LogRange | undefined;
   #backlog: Backlog | undefined;
   #scale = 1;
 
-  constructor(request: FetchChangesPage) {
+  constructor(request: ChangesPageFetcher) {
     this.#request = request;
   }
 

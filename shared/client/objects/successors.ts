@@ -12,10 +12,10 @@ import type { PageWindow } from "./page-window.js";
  * shards that now have its slots (its range of key hashes), in the order of the slots. Otherwise it rejects with that
  * error.
  */
-export type FindSplitSuccessors = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
+export type SplitSuccessorFinder = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
-/** The `FindSplitSuccessors` function for shards that are never split. It always rethrows the error. */
-export const NO_SUCCESSORS: FindSplitSuccessors = (_, error) => Promise.reject(error);
+/** The `SplitSuccessorFinder` function for shards that are never split. It always rethrows the error. */
+export const NO_SUCCESSORS: SplitSuccessorFinder = (_, error) => Promise.reject(error);
 
 /** True if the error says that the shard rejected a request because the shard was split. */
 export function wasSplit(error: unknown): boolean {
@@ -26,7 +26,7 @@ export function wasSplit(error: unknown): boolean {
  * Calls `ask` for all these shards concurrently. If a shard turns out to be split, its child shards are asked instead.
  */
 export async function askEachShard<T>(
-  successors: FindSplitSuccessors,
+  successors: SplitSuccessorFinder,
   shardIds: readonly ShardId[],
   ask: (shardId: ShardId) => Promise<T>,
 ): Promise<T[]> {
@@ -50,7 +50,7 @@ export interface Paged<Page, Position> {
  * is split, it continues with the successors.
  */
 export async function* readShardPages<Page, Position>(
-  successors: FindSplitSuccessors,
+  successors: SplitSuccessorFinder,
   shardIds: readonly ShardId[],
   read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
   first?: Position,
@@ -85,7 +85,7 @@ const ANSWERS_AHEAD = 2;
  * only when the reader reaches that page.
  */
 export async function* readShardPagesWithPrefetch<Page, Position>(
-  successors: FindSplitSuccessors,
+  successors: SplitSuccessorFinder,
   shardIds: readonly ShardId[],
   read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
   window: PageWindow,

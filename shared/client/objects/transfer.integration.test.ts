@@ -1,7 +1,7 @@
 /** What an import refuses, what it warns of, and what it costs. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { readSnapshotInventory, spooledObjects } from "../../../nodehost/objects/admin/backup.js";
+import { readObjectsWithSpool, readSnapshotInventory } from "../../../nodehost/objects/admin/backup.js";
 import { RowSpool } from "../../../nodehost/objects/admin/row-spool.js";
 import { collection, defineObject, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
@@ -63,7 +63,9 @@ async function fromBackup(shards: ObjectShards, memoryBytes?: number): Promise<O
   async function* payload(): AsyncGenerator<Uint8Array> {
     yield* chunks;
   }
-  return (await all(spooledObjects(payload, await readSnapshotInventory(payload()), new RowSpool(memoryBytes)))).flat();
+  return (
+    await all(readObjectsWithSpool(payload, await readSnapshotInventory(payload()), new RowSpool(memoryBytes)))
+  ).flat();
 }
 
 test("an export that has lost, gained or moved a line is refused, and the object stays", async () => {

@@ -26,7 +26,7 @@ import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { type ImportKeyspaceAccess, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
 import { ImportReport } from "./import-report.js";
 import { PageWindow } from "./page-window.js";
-import { ignoredFields, kindOf, nameOf, type WarnAboutRecord, withRecordLocation } from "./record-kinds.js";
+import { ignoredFields, kindOf, nameOf, type RecordWarningHandler, withRecordLocation } from "./record-kinds.js";
 import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
 import { exportObjectRecords, RowImport } from "./row-transfer.js";
 import { NO_SUCCESSORS, PREFETCHED_SHARDS, readShardPagesWithPrefetch } from "./successors.js";
@@ -382,7 +382,7 @@ class Pass {
     this.#parts.onResultWarning(`${what}: if it was interrupted, run it again`);
   }
 
-  readonly #warn: WarnAboutRecord = (place, text) => {
+  readonly #warn: RecordWarningHandler = (place, text) => {
     if (this.#warned.has(text)) return;
     if (this.#warned.size === WARNINGS_MAX) this.#untold += 1;
     else {

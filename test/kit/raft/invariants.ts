@@ -1,6 +1,6 @@
 /** Cheap checks of the invariants of one replica (R6–R9, R14 and others), meant to run after every input. */
 
-import { quiesceDue } from "../../../nodehost/raft/quiesce.js";
+import { isQuiesceDue } from "../../../nodehost/raft/quiesce.js";
 import type { Raft } from "../../../nodehost/raft/raft.js";
 import type { Counters, PeerStatus, RaftRole } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
@@ -60,7 +60,7 @@ export function inspect({ inspected: s }: Raft): Inspection {
     vote: s.vote,
     leaderId: s.leaderId,
     quiesced: s.quiesced,
-    quiesceDue: quiesceDue(s),
+    quiesceDue: isQuiesceDue(s),
     durableTerm: s.durableTerm,
     durableVote: s.durableVote,
     first: log.first,

@@ -5,14 +5,14 @@ import { cancelOperation, deleteShard, updateShard } from "../../../master/api/s
 import { setShardDefaults } from "../../../master/api/shard-defaults.js";
 import { splitShard } from "../../../master/api/split-shard.js";
 import { shardList } from "../../../master/views/shard-views.js";
-import type { CallMasters } from "../../../shared/client/masters/index.js";
+import type { MastersCaller } from "../../../shared/client/masters/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import type { SimSystem } from "./system.js";
 
 const SETTINGS = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries: 0, compactionOverhead: 5 };
 
-export function adminOf(system: SimSystem): CallMasters {
+export function adminOf(system: SimSystem): MastersCaller {
   return async (method, sent) => {
     const master = system.leader()?.master;
     const [view, plan] = [master?.loop.view(), master?.loop.lastPlan];

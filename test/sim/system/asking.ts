@@ -1,8 +1,8 @@
 /**
  * The API ports of the simulated hosts, as far as masters use them to probe silent hosts. They obey network partitions.
  */
-import type { TransferLeaders } from "../../../master/loop/api-transfers.js";
-import type { ProbeSilentHost } from "../../../master/loop/silent-hosts.js";
+import type { LeaderTransferSender } from "../../../master/loop/api-transfers.js";
+import type { SilentHostProbeFunction } from "../../../master/loop/silent-hosts.js";
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -29,7 +29,7 @@ export function answers({ cluster, deadSince }: Machines, from: number, to: numb
   );
 }
 
-export function askHostFrom(system: Machines, master: number, env: Env): ProbeSilentHost {
+export function askHostFrom(system: Machines, master: number, env: Env): SilentHostProbeFunction {
   return async ({ hostId }, via, signal) => {
     const target = system.numberOf(hostId);
     const relay = via === undefined ? undefined : system.numberOf(via.hostId);
@@ -50,7 +50,7 @@ export function askHostFrom(system: Machines, master: number, env: Env): ProbeSi
   };
 }
 
-export function transferLeadersFrom(system: Machines, master: number): TransferLeaders {
+export function transferLeadersFrom(system: Machines, master: number): LeaderTransferSender {
   return async ({ hostId }, transfers) => {
     const number = system.numberOf(hostId);
     if (!answers(system, master, number)) throw new OpError("DL_ERR_UNREACHABLE", hostId);

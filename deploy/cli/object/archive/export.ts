@@ -12,7 +12,7 @@ import type { LineSorter } from "./sorter.js";
 import { parseTime, timeText } from "./time.js";
 
 /** The flags that select what is exported from an archive: --at, --changed-after and --type. */
-export interface Selection {
+export interface ArchiveSelection {
   readonly at?: string | undefined;
   readonly changedAfter?: string | undefined;
   readonly type?: string | undefined;
@@ -26,7 +26,7 @@ type Note = (text: string) => void;
  */
 export function prepareArchiveExport(
   archive: ArchiveReader,
-  selection: Selection,
+  selection: ArchiveSelection,
   sorter: LineSorter,
   note: Note,
 ): { fold: ArchiveExportBuilder; mark: Mark } {

@@ -9,7 +9,7 @@ import { crc32 } from "node:zlib";
 import { isOpError, OpError, systemCode } from "../../../../shared/errors.js";
 import { invalid } from "../../../../shared/input/arguments.js";
 import { bytesText } from "../../../../shared/text/size-text.js";
-import type { ShowProgress } from "../../common/progress.js";
+import type { ProgressPrinter } from "../../common/progress.js";
 import { fileLines } from "./file-lines.js";
 import {
   BASE_NAME,
@@ -73,10 +73,10 @@ export class ArchiveReader {
   readonly directory: string;
   readonly bases: readonly string[];
   readonly #keyspace: string;
-  readonly #progress: ShowProgress;
+  readonly #progress: ProgressPrinter;
   readonly #lastMarkText: string | undefined;
 
-  constructor(directory: string, keyspace: string, progress: ShowProgress) {
+  constructor(directory: string, keyspace: string, progress: ProgressPrinter) {
     this.directory = directory;
     this.#keyspace = keyspace;
     this.#progress = progress;
