@@ -116,7 +116,8 @@ const CLIENTS_APART = { BENCH_GRPC: "apart" };
 
 const EACH_COMMAND_A_CALL = { BENCH_GRPC: "calls" };
 
-const ONE_GROUP = [...WITH_DRAGONBOAT, "hashicorp-bolt", "hashicorp-wal"];
+const HASHICORP = ["hashicorp-bolt", "hashicorp-wal"];
+const ONE_GROUP = [...WITH_DRAGONBOAT, ...HASHICORP];
 
 const WITHIN_LIMIT = [{ against: "limit", ratio: 1 }];
 
@@ -194,6 +195,22 @@ export const SCENARIOS: readonly Scenario[] = [
     ...rate,
     goals: toDragonboat(1.5),
     only: ONE_GROUP,
+  },
+  {
+    id: "library-256",
+    title: "1 group × 256, 128 B, in process",
+    plan: plan({ groups: 1, inFlight: 256, payloadBytes: 128 }),
+    ...rate,
+    goals: [],
+    only: ["ours", ...HASHICORP],
+  },
+  {
+    id: "library-1",
+    title: "1 group × 1, 128 B, in process: median latency",
+    plan: plan({ groups: 1, inFlight: 1, payloadBytes: 128, snapshotEntries: 2_000 }),
+    ...p50,
+    goals: [],
+    only: ["ours", ...HASHICORP],
   },
   {
     id: "reads",
