@@ -263,19 +263,26 @@ export class LogAdmissionWindow {
     if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
     // If they need the whole timeout, less evidence is enough: on a shard that has been overloaded since its first
     // command, the base delay itself contains a queue.
-    if (delayMs >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
+    // An entry can wait for two more flushes than the base delay shows, and that is no queue.
+    if (delayMs - 2 * this.#flush.ms >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
     const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
+  /** The fixed cost of a batch: the base delay minus the time for the entries themselves, which batching does not save. */
+  get #perBatchMs(): number {
+    const fixedMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
+    // A synchronous `update` blocks the event loop, and so makes flushes appear slow. The measured flush time is
+    // therefore used only until much larger batches have shown what batching really saves.
+    const isKnown = this.#baseMs >= this.#flush.ms && this.#measuredSize >= QUEUE_FACTOR * this.#baseSize;
+    return isKnown ? fixedMs : Math.max(this.#flush.ms, fixedMs);
+  }
+
   /** The desired length of the log for a caller with `leftMs` remaining, as the time needed to process its contents. */
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
-    // Estimate the fixed cost per batch: the base delay minus the time spent on the entries themselves, which larger
-    // batches do not save.
-    const perBatchMs = Math.max(this.#flush.ms, this.#baseMs - this.#baseSize / this.#bestPerMs);
     // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
     // worth more than the last bit of throughput.
-    const batchingMs = Math.min(BATCHING_FACTOR * perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
+    const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
     return Math.max(
       PIPELINE_FACTOR * this.#baseMs,
       batchingMs,

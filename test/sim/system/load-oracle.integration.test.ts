@@ -14,8 +14,11 @@ const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "link", kind: "propose", clients: 0 },
 ];
 
-/** A stall of LMDB at the onset, a backlog in the client, and a disk that leaders on three hosts share. */
-const OVERLOAD_SEEDS = [20_003, 20_211, 20_467];
+/**
+ * A stall of LMDB at the onset, a backlog in the client, a disk that leaders on three hosts share, and a synchronous
+ * `update` that looks like a slow flush.
+ */
+const OVERLOAD_SEEDS = [20_003, 20_211, 20_467, 60_079];
 
 for (const seed of new Set([...ORDINARY_SEEDS, ...seedsOf(0, 40)])) {
   test(`O1: ordinary workload ${seed}`, async (t) => {

@@ -98,7 +98,12 @@ export async function playOrdinary(run: LoadRun, workload: Workload): Promise<st
   const hasLeaderChanged = sumOfTerms(run) !== terms;
   await run.verify();
   if (hasLeaderChanged && calls.some(({ error }) => error !== undefined)) return "not judged, because a leader changed";
-  assertAnswered("O1", calls);
+  // Clients cannot tell a host that is blocked for seconds from a host that has failed.
+  const isBlocked = workload.streams.some(blocksForSeconds);
+  assertAnswered(
+    "O1",
+    calls.filter(({ error }) => !isBlocked || error?.code !== "DL_ERR_UNREACHABLE"),
+  );
   const share = Math.max(...calls.map(({ latencyMs, timeoutMs }) => latencyMs / timeoutMs));
   return `the slowest call took ${Math.round(100 * share)} % of its timeout`;
 }
