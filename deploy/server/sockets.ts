@@ -24,7 +24,10 @@ export interface Sockets {
   remove(): Promise<void>;
 }
 
-/** Prepares an empty directory for the sockets. The caller holds the lock of `data`. */
+/**
+ * Prepares an empty directory for the Unix sockets, and returns their addresses. The servers create the sockets when
+ * they listen. The caller holds the lock of `data`.
+ */
 export async function makeSockets(data: string): Promise<Sockets> {
   const run = join(realpathSync(data), RUN);
   await removeRun(run);

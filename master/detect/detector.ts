@@ -82,7 +82,10 @@ export class FailureDetector {
   #downs = 0;
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbe | undefined;
-  /** The value of `PeerConnectivity.unreached` (isolation.ts). It is updated at each tick. */
+  /**
+   * The hosts for which all incoming or all outgoing connection attempts have been unsuccessful so far (isolation.ts).
+   * It is updated at each tick.
+   */
   #unreached: PeerConnectivity["unreached"] = new Set();
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;

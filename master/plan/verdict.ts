@@ -128,7 +128,10 @@ function guessedRefusal(
   return { accepts: "deletions", cause: "heap", peerId: peer.hostId, takesEntries: true };
 }
 
-/** True if the shard has a confirmed or a presumed leader. It costs less than the whole verdict. */
+/**
+ * True if a current report shows a leader, or the last reported leader is presumed to lead although its host's reports
+ * are missing. This check is cheaper than assessing the shard's quorum, writes and spread as well.
+ */
 export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
 }

@@ -85,8 +85,8 @@ function walk(args: readonly string[], timeoutMs: number): Promise<LmdbCheckResu
 }
 
 /**
- * Copies the environment to a temporary directory, and returns that directory. Returns undefined if there is no space,
- * or if copying fails.
+ * Copies the LMDB database to a temporary directory, and returns that directory. Returns undefined if there is no
+ * space, or if copying fails.
  */
 async function copied(directory: string, size: number): Promise<string | undefined> {
   // Remove the copies that an earlier, killed check has left.

@@ -100,9 +100,9 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
 }
 
 /**
- * True if the sender's membership has a lower lineage. The exception is a joining replica that has not yet applied the
- * entry that adds it. It may be replaying a log from before the shard was recovered from a lost quorum. So it rejects
- * no sender, and adopts the sender's lineage if that is higher.
+ * True if the sender's membership has a lower lineage. There is an exception while this replica is joining, and has not
+ * yet applied the entry that adds it. It may then be replaying a log from before the shard was recovered from a lost
+ * quorum. So it rejects no sender, and adopts the sender's lineage if that is higher.
  */
 export function isOutdatedLineage(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;

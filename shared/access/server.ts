@@ -223,7 +223,7 @@ export class Guard {
 
   #review(): void {
     for (const review of [...this.#streams]) review();
-    // The close is graceful: the open calls of these connections continue as long as they pass the periodic checks.
+    // The close is graceful: the open calls of these connections continue as long as they pass the later checks.
     for (const session of this.#sessions.keys()) if (this.#sessions.needsHandshake(session)) session.close();
   }
 

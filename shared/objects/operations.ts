@@ -145,7 +145,7 @@ export const EFFECT_COUNT_KEY = "";
  */
 export const REPLY_COUNT_KEY = "\0";
 
-/** A record as it is sent to or from a shard. */
+/** One record of an export or import, which describes one object, as it is sent to or from a shard. */
 export type EncodedRecord = Omit<
   ObjectRecord,
   "collections" | "collection" | "rows" | "timers" | "expireAt" | "separateRows" | "separateTimers"

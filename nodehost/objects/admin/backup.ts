@@ -105,7 +105,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
   return w.finish();
 }
 
-/** The tasks and collections of a shard, without the states of its objects. */
+/** The tasks and collections that a shard's snapshot contains, without the states of its objects. */
 export interface SnapshotInventory {
   readonly types: ReadonlySet<string>;
   /** Messages that wait to be delivered or to run. */

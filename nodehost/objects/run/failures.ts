@@ -38,7 +38,7 @@ const STACK_CHARS_MAX = 2000;
 const RUN_URL = new URL("./application.js", import.meta.url).href;
 const ATTEMPT_URL = new URL("../effects/attempt.js", import.meta.url).href;
 
-/** A run that has failed. */
+/** Identifies the call or task whose application code has failed: its object, its method and its caller. */
 export interface FailedRun extends Message {
   readonly caller?: string | undefined;
 }

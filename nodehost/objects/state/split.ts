@@ -126,7 +126,11 @@ export function childOf({ children }: SplitState, key: string): ShardId {
   return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;
 }
 
-/** Converts the id of a parent's replica, or of an earlier ancestor's, to the id under which a child stores it. */
+/**
+ * A child of a split inherits effect claims and version announcements, which name replicas of its parent or of an
+ * earlier ancestor. Converts such a replica id to the id that the child stores, which cannot be mistaken for one of the
+ * child's own replicas.
+ */
 export function toInheritedReplicaId(replicaId: number): number {
   return replicaId === 0 || isInheritedReplicaId(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;
 }

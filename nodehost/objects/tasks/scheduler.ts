@@ -234,8 +234,9 @@ export class Scheduler {
   }
 
   /**
-   * True if the task must not run now, because an import has suspended it, or its object has expired or waits for
-   * capacity.
+   * True if the task must not run now. That is the case if an import has suspended the task, if it waits for a newer
+   * version of its object type, or if its object has expired. It is also the case if the object's tasks are waiting for
+   * the capacity to send messages.
    */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;

@@ -571,8 +571,9 @@ export class HostClient {
   }
 
   /**
-   * Makes the host's replica read its stored data, as part of a scrub, and returns the progress. `index` is a result of
-   * `markState`. The data is read only once for each such index, so the call can be repeated to poll the progress.
+   * Makes the host's replica read its stored data, as part of a scrub. The result's `kind` says how far that check is.
+   * `index` is the log index at which `markState` has made the replicas hash their state. The data is read only once
+   * for each such index, so the call can be repeated to poll the progress.
    * @internal
    */
   async readDataAt(

@@ -247,7 +247,10 @@ export class RowImport {
     return { collections, covered, checksum, hasSeparate };
   }
 
-  /** Throws if rows are left whose object has not come after them. */
+  /**
+   * Call it at the end of the input. Throws if it had rows that no record with their object's state has followed.
+   * `hasCome` only chooses the error's advice: it says whether that record was earlier in the input.
+   */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, collections] of this.#ahead) {
       for (const { place } of collections.values()) throw orphanedRecordsError("rows", what, place, hasCome(what));

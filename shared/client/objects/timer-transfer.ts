@@ -113,7 +113,10 @@ export class TimerImport {
     return { pages, checksum, hasSeparate: separate.length > 0 };
   }
 
-  /** Throws if timers are left whose object has not come. */
+  /**
+   * Call it at the end of the input. Throws if it had timers that no record with their object's state has followed.
+   * `hasCome` only chooses the error's advice: it says whether that record was earlier in the input.
+   */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, { place }] of this.#ahead) throw orphanedRecordsError("timers", what, place, hasCome(what));
   }

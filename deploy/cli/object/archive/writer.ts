@@ -182,8 +182,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Ends the current base directory, so that the feed restarts with a new base. `gap` says why the base cannot be
-   * continued, if an error is the cause.
+   * Ends the current base directory, which holds a listing of all objects and the changes after it. The feed then
+   * restarts with a new listing, in a new base. If an error is the cause, `gap` is a phrase that describes it.
    */
   endBase(gap?: string): void {
     this.finishFile();
