@@ -3,6 +3,7 @@
  * before anything is queued.
  */
 
+import { Slab } from "../../shared/codec/slab.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytes, inputBytesList } from "../../shared/input/input-bytes.js";
@@ -489,13 +490,17 @@ function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;
 }
 
+const commandSlab = new Slab();
+
 /**
  * Copies the commands, because they wait in a queue until the engine next processes the replica, and the caller may
  * reuse its buffer before that. Commands from the network and from replicated objects are not copied, because the host
  * already owns their buffers.
  */
 function ownCommands(replica: Replica, commands: readonly Uint8Array[], options?: CallOptions): readonly Uint8Array[] {
-  return options?.isRemote === true || replica.holdsObjects ? commands : commands.map((bytes) => Buffer.from(bytes));
+  return options?.isRemote === true || replica.holdsObjects
+    ? commands
+    : commands.map((bytes) => commandSlab.copy(bytes));
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {

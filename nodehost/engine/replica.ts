@@ -35,7 +35,7 @@ import { HostWatchState, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";
 import { INITIAL_REQUEST_COUNTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
-import type { RequestState } from "./requests/requests.js";
+import { NewProposal, type RequestState } from "./requests/requests.js";
 import type { SnapshottingReplica } from "./snapshots/snapshot-outbox.js";
 import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snapshot-restorer.js";
 import { Snapshotter } from "./snapshots/snapshotter.js";
@@ -426,7 +426,9 @@ export class Replica
 
   #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
     const tracker = this.#tracker;
-    tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
+    const proposal = new NewProposal(request, type, commands, session);
+    proposal.firstSequence = tracker.proposals.add(request);
+    tracker.queue.add(proposal);
     this.ready();
   }
 

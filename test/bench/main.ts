@@ -39,6 +39,20 @@ const QUICK = { repetitions: 1, seconds: 1.5, warmupMs: 1000 };
 const FULL = { repetitions: 5, seconds: 3, warmupMs: 10_000 };
 const ROW_IDS = [...SCENARIOS.map(({ id }) => id), ...SEPARATE.keys()];
 
+const OTHER_COMMANDS_HELP = [
+  "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help",
+  "To measure one process beside SQLite: npm run bench -- open --help",
+  "To judge a change against another build: npm run bench -- paired --help",
+  "To offer more load than the hosts can serve: npm run bench -- overload --help",
+  "To count the instructions, turns and writes of a call: npm run bench -- count --help",
+  "To measure the pause of a split, and automatic shards: npm run bench -- split --help",
+  "To measure what callers notice of background work: npm run bench -- steady --help",
+  "To measure machines that are far apart: npm run bench -- distance --help",
+  "To measure a master with many hosts: npm run bench -- master --help",
+  "To measure the repair of a killed host: npm run bench -- repair --help",
+  "To measure the log, restarts and snapshot transfers: npm run bench -- storage --help",
+].join("\n");
+
 interface Flags {
   readonly goals?: boolean;
   readonly quick: boolean;
@@ -62,17 +76,7 @@ interface Flags {
 
 function defined(): Command {
   return command("bench", "Three processes of this library on this machine, fsync on")
-    .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
-    .addHelpText("after", "To measure one process beside SQLite: npm run bench -- open --help")
-    .addHelpText("after", "To judge a change against another build: npm run bench -- paired --help")
-    .addHelpText("after", "To offer more load than the hosts can serve: npm run bench -- overload --help")
-    .addHelpText("after", "To count the instructions, turns and writes of a call: npm run bench -- count --help")
-    .addHelpText("after", "To measure the pause of a split, and automatic shards: npm run bench -- split --help")
-    .addHelpText("after", "To measure what callers notice of background work: npm run bench -- steady --help")
-    .addHelpText("after", "To measure machines that are far apart: npm run bench -- distance --help")
-    .addHelpText("after", "To measure a master with many hosts: npm run bench -- master --help")
-    .addHelpText("after", "To measure the repair of a killed host: npm run bench -- repair --help")
-    .addHelpText("after", "To measure the log, restarts and snapshot transfers: npm run bench -- storage --help")
+    .addHelpText("after", OTHER_COMMANDS_HELP)
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
     .addOption(

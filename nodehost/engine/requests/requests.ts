@@ -53,6 +53,26 @@ export interface QueuedProposal {
   readonly session?: EntrySession | undefined;
 }
 
+/**
+ * Creates the `QueuedProposal` of every new request. An object literal would be slower: proposals live until they are
+ * applied, so V8 would start to allocate them in the old generation, from where they keep their commands alive until
+ * the next full garbage collection.
+ */
+export class NewProposal implements QueuedProposal {
+  readonly request: RequestState;
+  readonly type: EntryType;
+  readonly commands: readonly Uint8Array[];
+  readonly session: EntrySession | undefined;
+  firstSequence = 0;
+
+  constructor(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession) {
+    this.request = request;
+    this.type = type;
+    this.commands = commands;
+    this.session = session;
+  }
+}
+
 type Listener = (result: RequestResult) => void;
 
 /** Handle of one request. `completed` and `committed` never reject. */
