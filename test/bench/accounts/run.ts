@@ -165,6 +165,8 @@ async function runRow(row: Row, all: readonly Running[], options: RunOptions): P
   const rows = new Map<Running, WarmRound[]>();
   for (const system of all) {
     const takesPart = row.kills !== true || system.servers.killLeader !== undefined;
+    // Valkey's client waits for one flush at a time, so at a fixed rate its backlog would grow without limit.
+    if (row.perSecond !== undefined && system.servers.access.kind === "valkey") continue;
     if (takesPart && (await system.servers.offer(row.operation))) rows.set(system, []);
   }
   for (let left = row.kills === true ? 1 : options.rounds; left > 0; left--) {
