@@ -170,7 +170,8 @@ export class LogAdmissionWindow {
     if (!this.#isLimiting(nowMs) && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
-    const aging = this.#owner === "host" && !isOverloaded ? 1 + (AGING_FACTOR - 1) * waitedShare : 1;
+    const isAging = this.#owner === "host" && !isOverloaded && waitedShare > 0;
+    const aging = isAging ? 1 + (AGING_FACTOR - 1) * waitedShare : 1;
     const allowedMs = Math.min(
       SAFE_SHARE * (urgentMs - nowMs),
       aging * stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
