@@ -2,7 +2,8 @@
  * Plays a drawn workload (load-workloads.ts) and checks the outcomes that the manual promises, whatever the bottleneck.
  * C1 and C2 (load-run.ts) and the invariants of the masters hold as well.
  *
- * - O1: no call fails that the model queues answer within 80 % of its timeout, unless a leader changes.
+ * - O1: no call fails that the model queues answer within 80 % of its timeout (60 % with an asynchronous `update`), unless
+ *   a leader changes.
  * - O2: beyond the capacity, goodput stays near the capacity, and few applied commands are reported as failed.
  * - O3: overload crashes no host and replaces no replica, and the masters can name it.
  * - O4: in a lasting overload of at least three times the capacity, rejections come early.

@@ -1,0 +1,22 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LogAdmissionWindow } from "./log-window.js";
+
+test("light traffic before a burst does not lower the limit for that burst", () => {
+  const window = new LogAdmissionWindow("replica", { ms: 0 });
+  let position = 0;
+  let nowMs = 0;
+  const pass = (size: number, tookMs: number): void => {
+    window.enter(++position, size, nowMs);
+    nowMs += tookMs;
+    window.leave(position, () => nowMs);
+  };
+  for (let i = 0; i < 40; i++) pass(1_000, 130);
+  // The log shows that it can process 7.5 MB per second.
+  pass(4_500_000, 600);
+  const call = { timeoutMs: 1_000, deadlineMs: nowMs + 1_000 };
+  window.enter(++position, 3_000_000, nowMs);
+  assert.equal(window.hasRoom(call, 300_000, nowMs), true);
+  window.enter(++position, 4_500_000, nowMs);
+  assert.equal(window.hasRoom(call, 300_000, nowMs), false);
+});
