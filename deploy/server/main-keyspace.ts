@@ -192,8 +192,8 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
 }
 
 /**
- * Sets the change log size of each shard of the keyspace. Call it when the shards answer. Failures only cause a
- * warning, because a shard that needs an operator must not keep the others from starting.
+ * Sets the change log size of each shard of the keyspace. Call this function only once the shards answer. Failures only
+ * cause a warning, because a shard that needs an operator must not keep the others from starting.
  */
 export async function ensureChangeLog({ master, host, warn }: StartupContext, bound: ChangeLogBound): Promise<void> {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
@@ -269,7 +269,8 @@ interface ObjectShard {
 
 /**
  * Returns a warning for each object type that has objects which a newer version of the application wrote. This process
- * must refuse calls to those objects. Call it when the shards answer.
+ * must refuse calls to those objects. Call this function only once the shards answer, because it asks them for the
+ * counts.
  */
 export function newerObjectWarnings({ master, host }: StartupContext): string[] {
   const shardIds = new Set<ShardId>(

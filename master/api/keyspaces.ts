@@ -344,8 +344,8 @@ async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<string[]> {
-  // Nothing to check if a single shard gets all slots. The same applies if shard 0 remembers the ranges that these
-  // shards had in a deleted keyspace, because it then checks them itself.
+  // Nothing to check if a single shard gets all hash slots. Nor is a check needed here if these shards belonged to a
+  // deleted keyspace and shard 0 remembers their slot ranges, because shard 0 then checks the ranges itself.
   if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   const check = async (shardId: ShardId, at: number): Promise<string[]> => {

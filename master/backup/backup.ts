@@ -82,7 +82,7 @@ interface Run extends BackupContext, BackupJob {
 
 /**
  * Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. It also limits the
- * attempts to export shard 0 without an overlapping split.
+ * attempts to export shard 0, whose export is repeated if a split has overlapped it.
  */
 const ATTEMPTS = 3;
 /**

@@ -14,7 +14,8 @@ const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severit
   ["unplaceable", "warning"],
 ]);
 /**
- * Maximum number of shard events per cycle. In a large outage thousands of shards change, and one event describes it.
+ * Maximum number of shard events per cycle. In a large outage thousands of shards change, but the outage does not need
+ * an event for each of them: one event describes it.
  */
 const SHARDS_MAX = 32;
 
@@ -105,8 +106,8 @@ export class EventDetector {
   /**
    * Returns commands that record hosts as lost if they have been silent for a long time. The record is needed because
    * restarted masters do not know how long a host has been silent: after a power cut they would wait for it in vain.
-   * Each outage is recorded only once, so that an operator can undo the record. Hosts without members are skipped,
-   * because the masters never wait for them.
+   * Each outage is recorded only once, so that the record does not come back after an operator has undone it. Hosts
+   * without members are skipped, because the masters never wait for them.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
     if (!detector.mayPlan || observeOnly !== "") return [];

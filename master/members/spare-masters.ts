@@ -33,6 +33,7 @@ const RUNNING_MS = 3 * SPARE_POLL_MS;
  */
 const RETRY_MS = 120_000;
 
+/** The options for replacing dead masters with spare masters. */
 export interface SpareOptions {
   readonly env: Env;
   readonly store: Store;

@@ -53,9 +53,10 @@ export interface NatsMasterClientOptions {
 }
 
 /**
- * After this many reports without a reply, the host asks the leading master whether it needs a full report. The answer
- * may arrive at any later time. The host sends a full report, instead of only its changes, only if the answer is yes.
- * Replies may be missing because the masters are overloaded, and they must not get a full report from every host then.
+ * After this many reports without a reply, the host asks the leading master whether it needs a full report instead of
+ * only the changes. The answer may arrive at any later time, and the host sends a full report only if it is yes. The
+ * host asks first because replies may be missing due to overloaded masters, which must not get a full report from every
+ * host then.
  */
 const ASK_AFTER_FAILURES = 4;
 

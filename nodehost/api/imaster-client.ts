@@ -27,8 +27,8 @@ export interface IMasterClient {
   /** Carries out the queued requests; called periodically. Never rejects because of a single request. */
   handleMasterRequests(options?: CallOptions): Promise<void>;
   /**
-   * Returns the page of the registry with the shards after `afterShardId`. Optional: without it, the host only knows
-   * the shards that `learnRegistry` has reported, and so do its clients.
+   * Returns the page of the registry (the masters' list of where the shards run) with the shards after `afterShardId`.
+   * Optional: without it, the host only knows the shards that `learnRegistry` has reported, and so do its clients.
    */
   readRegistry?(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView>;
 }
@@ -37,8 +37,9 @@ export interface IMasterClient {
 export interface MasterClientHost {
   readonly hostId: string;
   /**
-   * Carries out one request: checks that its `fence` names this start of this host and no outdated master, runs it at
-   * most once per requestId, and in order per shard. Never rejects.
+   * Carries out one request. It first checks the request's `fence`: the request must be meant for this start of this
+   * host, and must not come from an outdated master. A request runs at most once per requestId, and the requests of a
+   * shard run in order. Never rejects.
    */
   execute(request: HostRequest): Promise<HostResult>;
   /**

@@ -7,7 +7,10 @@ import { LIMITS } from "../../shared/limits.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";
 
-/** A host that restarted within this time and leads no shard is assumed to have lost its leaders in the restart. */
+/**
+ * A host that restarted within this time and leads no shard is assumed to have lost its leaderships in the restart. Any
+ * other host that leads no shard is probably kept free of leaders on purpose.
+ */
 const RESTART_WINDOW_MS = 600_000;
 
 /**

@@ -19,7 +19,10 @@ export class ShardLocks {
     await Promise.all(this.#held.values());
   }
 
-  /** The caller must have checked that no operation on the shard is in progress. */
+  /**
+   * Runs `work` while holding the shard's lock. It does not wait for the lock, so the caller must have checked that no
+   * operation on the shard is in progress.
+   */
   async run<T>(shardId: ShardId, work: () => Promise<T>): Promise<T> {
     const running = work();
     const ended = running.then(

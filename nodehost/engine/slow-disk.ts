@@ -24,6 +24,10 @@ const FIRST_TRIALS = 16;
  */
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
+/**
+ * What `SlowDiskMonitor` needs from its host. `appendAgeMs` returns how long the log's append in flight has been
+ * waiting, or 0 if there is none.
+ */
 export interface SlowDiskPorts {
   readonly rttMs: number;
   readonly logger: Logger;
@@ -102,7 +106,10 @@ export class SlowDiskMonitor {
     this.#slowAfterMs = Math.min(this.#slowAfterMs, this.#electionTimeoutMs(replica) / 2);
   }
 
-  /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
+  /**
+   * Starts the leadership transfers that are necessary. Returns the replicas concerned, whose Raft cores now have
+   * output that the caller must process.
+   */
   check<R extends SlowDiskReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
     const isHoldingBack = this.#ports.isHoldingBack?.() === true;
     const isBacklogged = isHoldingBack && nowMs >= this.#nextBacklogCheckMs;
@@ -138,8 +145,9 @@ export class SlowDiskMonitor {
   }
 
   /**
-   * Returns for how long some peer has stayed far ahead of this disk, minus `BACKLOG.afterMs`. While commands are held
-   * back, appends are too short to reveal a slow disk, so the caller treats this time like the age of one long append.
+   * Returns how long some peer's disk has stayed far ahead of this disk, minus `BACKLOG.afterMs`. The caller treats
+   * this time like the age of one long append. That is needed while commands are held back before they enter the log,
+   * because the real appends are then too short to reveal a slow disk.
    */
   #backlogAgeMs(replicas: Iterable<SlowDiskReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};
@@ -194,9 +202,10 @@ export class SlowDiskMonitor {
 }
 
 /**
- * Returns the hosts whose disks are ahead of this host's. Of the entries that this host's leaders have not made durable
- * yet, such a host has made more than the fraction `share` durable. A small lead proves nothing: a host with an equally
- * slow disk is often ahead by a few entries, because its writes end at other moments.
+ * Returns the hosts whose disks are ahead of this host's. It considers the entries that this host's leaders have not
+ * made durable yet. A host is ahead if it has made more than the fraction `share` of those entries durable. A small
+ * lead proves nothing: a host with an equally slow disk is often ahead by a few entries, because its writes end at
+ * other moments.
  */
 function hostsAhead(replicas: Iterable<SlowDiskReplica>, share: number): Set<Target> {
   const leads = new Map<Target, number>();

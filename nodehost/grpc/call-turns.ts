@@ -8,8 +8,8 @@ import type { TimeMs } from "../../shared/types/ids.js";
 /** How long all call streams together may spend on starting calls in one event loop iteration. */
 export const CALL_START_BUDGET_MS = 10;
 /**
- * The number of calls that one stream may start before the next stream is served. A batch counts as its number of
- * commands.
+ * The number of calls that one stream may start before the next stream is served. A call that carries a batch of
+ * commands counts as that many calls.
  */
 export const CALLS_PER_START_BATCH = 256;
 

@@ -38,7 +38,7 @@ export interface RunningInstance {
   close(): Promise<unknown>;
 }
 
-/** The running instances. */
+/** The processes ("instances") that `startInstances` has started, each of which runs one host of the application. */
 export interface Instances {
   /** Number of instances. */
   readonly count: number;

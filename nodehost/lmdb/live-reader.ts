@@ -130,7 +130,8 @@ function readSlice(
     if (last !== undefined && key.compare(last) <= 0) throw new Error("the keys are out of order");
     checker.add(key, value);
     bytes += key.length + value.length;
-    // A range scan does not use the keys in the branch pages, so verify those with a lookup.
+    // A range scan does not use the keys in the B-tree's branch pages, and would miss damage there. A lookup uses them,
+    // so look up each key too.
     if (db.get(key, { transaction }) === undefined) throw new Error("a record is not found by its key");
     last = key;
     if (bytes >= SLICE.bytes || performance.now() >= endMs) return { last, bytes };

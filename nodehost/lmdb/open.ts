@@ -80,7 +80,8 @@ export async function openLmdb<V, K extends Key>(
 }
 
 /**
- * Makes sure that the disk blocks of the lock file are allocated. Only one process opens a directory for writing, so a
+ * Makes sure that the disk blocks of the lock file are allocated. LMDB writes to that file through a memory map, so a
+ * sparse file on a full disk would kill the process with SIGBUS. Only one process opens a directory for writing, so a
  * sparse lock file is left over from an earlier process and can be replaced.
  */
 async function allocateLock(path: string): Promise<void> {

@@ -1,9 +1,10 @@
 /**
- * A small key-value store beside the WAL, for the list of segments and of removed replicas.
+ * A change to one row of the `CheckpointStore`, a small key-value store beside the WAL for the list of segments and of
+ * removed replicas.
  *
- * A commit is atomic, and durable when it resolves. If one fails or does not settle in time, the log stops, as after a
- * failed write of the WAL. The exception is a full disk (DL_ERR_DISK_FULL): nothing has changed, and the commit may be
- * retried.
+ * A commit of such changes is atomic, and durable when it resolves. If a commit fails or does not settle in time, the
+ * log stops, as after a failed write of the WAL. The exception is a full disk (DL_ERR_DISK_FULL): nothing has changed,
+ * and the commit may be retried.
  */
 export interface CheckpointChange {
   /** ASCII, at most 200 characters. */

@@ -49,7 +49,10 @@ export class WalReplay {
   readonly table = new ReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
   readonly removed: RemovedSet;
-  /** Replicas whose removal is recorded in a frame, but not yet in the checkpoint store. */
+  /**
+   * Set while a replica may be missing from `table`, because lost frames may have contained its only record. The string
+   * describes those frames.
+   */
   readonly removedNow: ReplicaKey[] = [];
   /** Set while lost frames may have contained the only record of a replica, whose existence is then unknown. */
   incomplete: string | undefined;
@@ -155,7 +158,8 @@ export class WalReplay {
       return;
     }
     if (update.bootstrap !== undefined) {
-      // Decode first, so that an invalid record is not stored. Copy it: a view would keep the whole segment in memory.
+      // Decode the record first, which throws if it is invalid, so that an invalid record is not stored. Then store a
+      // copy, because a view would keep the whole segment in memory.
       decodeBootstrap(update.bootstrap);
       replica.bootstrapBytes = Buffer.from(update.bootstrap);
     }

@@ -113,7 +113,10 @@ class HostObjects implements ObjectCalls {
   readonly #application: Application;
   readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
-  /** The object runtime of each replica. The key is the state machine, because a restarted replica gets a new one. */
+  /**
+   * The object runtime of each replica, keyed by the replica's state machine. A restarted replica gets a new state
+   * machine, and therefore a new runtime.
+   */
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
@@ -305,8 +308,8 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    // Treat every call like that of a remote client, because every caller of an object, including this host's gateway,
-    // can fail over to another replica.
+    // Treat every call like that of a remote client: it fails instead of waiting for a stalled replica or a leader
+    // transfer. Every caller of an object, including this host's gateway, can fail over to another replica.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");

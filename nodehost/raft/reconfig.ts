@@ -14,13 +14,16 @@ import { quorumOf } from "./quorum.js";
 import type { RaftState } from "./state.js";
 
 /**
- * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
- * is a member. So if the quorum would depend on the new voter, it first joins as a non-voting member, and is promoted
- * when it has caught up (`JOINING_PROMOTION_POLICY` in promotion.ts). A witness cannot join this way, so a witness on
- * which the quorum would depend is refused. The one exception is the first witness of a sole voter, which could never
- * be added otherwise. For that witness, the proposer first probes its host, and sets `bootstrap` on the change if the
- * host answers. That flag is cleared before the change is appended, because in the log it would disable the checks when
- * the change is applied.
+ * Returns the change to append, or undefined if the leader must refuse it.
+ *
+ * The leader has no contact with a new voter before it is a member, and so cannot count on it. If the quorum would
+ * depend on the new voter, it therefore first joins as a non-voting member, and is promoted when it has caught up
+ * (`JOINING_PROMOTION_POLICY` in promotion.ts).
+ *
+ * A witness cannot join this way, so a witness on which the quorum would depend is refused. The one exception is the
+ * first witness of a sole voter, which could never be added otherwise. The proposer first probes that witness's host,
+ * and sets `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because
+ * in the log it would disable the checks when the change is applied.
  */
 export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
   if (change.kind === "addWitness" && change.bootstrap) {

@@ -18,6 +18,9 @@ export interface BrokenTransfer {
   readonly bytes: number;
 }
 
+/**
+ * Keeps the partial file of an interrupted snapshot transfer for each replica, so that the next transfer can resume.
+ */
 export class BrokenTransfers {
   readonly #files: Files;
   readonly #kept = new Map<string, BrokenTransfer>();

@@ -13,6 +13,7 @@ export interface Job {
   abort(): Promise<void>;
 }
 
+/** Tracks the running jobs of one replica, and the holds with which jobs pause the state machine's updates. */
 export class Jobs {
   /** Created on first use: most replicas never run a job. */
   #running: Set<Job> | undefined;

@@ -1,6 +1,6 @@
 /**
- * Passes the exceptions of a state machine's methods to the host's log. Elsewhere they are reduced to a stackless
- * string.
+ * Passes the exceptions of a state machine's methods to the host's log, with their stack. Everywhere else such an
+ * exception is reduced to a string without a stack.
  */
 import { isDiskFull, isOpError } from "../../shared/errors.js";
 import type { RsmSink } from "./types.js";

@@ -224,8 +224,8 @@ export interface OnDiskStateMachine {
  */
 export interface PartialUpdate {
   /**
-   * The original `update` or `updateBatch` method. If the application has replaced that method, the host calls the
-   * replacement instead of `apply`.
+   * The original `update` or `updateBatch` method, for which `apply` stands in. If the state machine's method is no
+   * longer this one, the application has replaced it, and the host calls the replacement instead of `apply`.
    */
   readonly replaces: unknown;
   /**

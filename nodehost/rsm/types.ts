@@ -54,8 +54,9 @@ export interface RsmSink {
   /** Called once when the state machine's data is found damaged. It may also be called outside of `run`. */
   onDamaged?(): void;
   /**
-   * Called when a method of the state machine has thrown. Only this call gets the error's stack, because the message of
-   * a MachineFailure must be equal on all replicas. Also called outside of `run`, and before the replica has started.
+   * Called when a method of the state machine has thrown. Only this call gets the error's stack. A MachineFailure
+   * leaves the stack out, because its message must be equal on all replicas. Also called outside of `run`, and before
+   * the replica has started.
    */
   onMachineError?(method: string, error: unknown): void;
 }

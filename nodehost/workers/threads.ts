@@ -160,7 +160,10 @@ export class StateMachineThread {
     for (const [machine, onLost] of this.#machines) if (!failed.has(machine)) onLost();
   }
 
-  /** The state machines that killed the thread, or may have. */
+  /**
+   * The state machines that killed the thread, or may have. If no state machine's code was running, those with open
+   * requests are suspected, or else all. A state machine that was serving a read (a negative number) is not blamed.
+   */
   #failed(): ReadonlySet<number> {
     const [running = 0] = this.#running;
     if (running !== 0) return new Set(running > 0 ? [running] : []);

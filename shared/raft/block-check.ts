@@ -15,8 +15,10 @@ export const UNCOMPRESSED_LENGTH_OFFSET = 52;
 export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
 export const ENTRY_HEADER_BYTES = 6;
 export const FLAG_BLOCK_CONFIG = 1;
+/** A bit of a block's flags: its entries are of type `Metadata`, the placeholders that a witness stores. */
 export const FLAG_BLOCK_METADATA = 2;
 export const FLAGS_OFFSET = 9;
+/** A bit of an entry's flags: the entry has an explicit request key. */
 export const FLAG_ENTRY_KEY = 1;
 export const FLAG_ENTRY_SESSION = 2;
 

@@ -340,7 +340,10 @@ function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal 
   };
 }
 
-/** The split status of a shard that was never split. Most rows of object shards share this value. */
+/**
+ * The split status of a shard that was never split. It applies to most replicas of object shards, so their rows in a
+ * report share this one object.
+ */
 const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 
 function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {

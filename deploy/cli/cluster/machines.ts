@@ -5,7 +5,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";
 
-/** The number of voters that survives the loss of one machine. */
+/** The lowest number of voters with which a shard survives the loss of one machine. */
 export const VOTERS = 3;
 /** Offsets of the ports of `nats-server` from the master's Raft port. The master itself uses the offsets 0 to 2. */
 export const NATS_OFFSETS = { clients: 3, routes: 4 } as const;

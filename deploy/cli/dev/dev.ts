@@ -40,7 +40,10 @@ export interface DevFlags {
   readonly objectsOrigins?: string;
 }
 
-/** Resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the module cannot be used. */
+/**
+ * Runs `drumline dev` on the module in `file`, and resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the
+ * module cannot be used.
+ */
 export async function runDev(output: Output, file: string, flags: DevFlags = {}): Promise<number> {
   const allowed = allowedOf(flags);
   const first = flags.ports === undefined ? undefined : parsePort(flags.ports);

@@ -17,7 +17,10 @@ export interface ClusterLifecycleOptions extends Omit<ClusterOptions, "directory
   readonly keep?: string | undefined;
 }
 
-/** Receives the messages that are printed while the deployment stops. */
+/**
+ * Receives the messages that are printed while the deployment stops: `phase` announces a step, `note` adds a remark,
+ * and `end` is called last.
+ */
 export interface ClusterLifecycleView {
   phase(text: string): void;
   note(text: string): void;

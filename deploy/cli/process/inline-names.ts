@@ -36,9 +36,9 @@ export function inlineNames({ code, mappings }: MappedCode): MappedCode {
 }
 
 /**
- * Updates the source map of one line: shifts the segments that follow each of `columns` by the length that inlining
- * adds. The first number of a segment is its distance in columns from the previous segment, doubled, because the lowest
- * bit is the sign.
+ * Updates the source map of one line. `columns` are the positions of the inlined calls, and the segments after each
+ * call move by the length that inlining adds. Only the first number of a segment changes: its distance in columns from
+ * the previous segment. That number is stored doubled, because the lowest bit is the sign.
  */
 function shifted(segments: string, columns: readonly number[]): string {
   let column = 0;

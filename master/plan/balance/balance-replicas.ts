@@ -1,9 +1,11 @@
 /**
- * Moves replicas in a healthy deployment: voters to hosts that fit the placement rules or the spread better, replicas from
- * hosts with many to hosts with few (even-replicas.ts), and followers of hot shards to less busy hosts.
+ * Moves replicas in a healthy deployment. There are three kinds of moves:
+ * - Voters go to hosts that fit the placement rules better, or spread the shard better over failure domains.
+ * - Replicas go from hosts with many to hosts with few (even-replicas.ts).
+ * - Followers of hot (CPU-intensive) shards go to less busy hosts.
  *
- * A move copies data, so it waits until all hosts have been healthy for `calmMs` and no repair can advance. A shard moves
- * at most once per `coolMs`.
+ * A move copies data, so it waits until all hosts have been healthy for `calmMs` and no repair can advance. A shard
+ * moves at most once per `coolMs`.
  */
 
 import { filterInSteps, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
@@ -57,7 +59,7 @@ export function* balanceReplicas(
     return [];
   }
   const actions = stuck === undefined ? [] : moveFollowerOfHotShard(ctx, hosts, stuck);
-  // Reports change slowly, and checking all shards in every pass would cost too much.
+  // Pause between rounds, because reports change slowly, and checking all shards in every pass would cost too much.
   const usualMs = Math.max(1_000, 2 * view.config.timing.reportIntervalMs);
   const pauseMs = memory.isCooling(["smallMoves"], usualMs) ? SMALL_MOVES_PAUSE_MS : usualMs;
   if (memory.isCooling(["balanceRound"], pauseMs)) {
@@ -120,7 +122,8 @@ function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
   function* ids(): Generator<ShardId> {
     for (let shardId = ctx.seed % parts; shardId < nextShardId; shardId += parts) yield shardId;
   }
-  // This is most of an idle master's work, and a lookup in a plain map is faster than one in the table.
+  // This scan is most of an idle master's work. So copy the hosts into a plain map, in which a lookup is faster than in
+  // shard 0's table of hosts.
   const hosts = new Map(ctx.hosts.map((host) => [host.hostId, host]));
   const found = yield* filterInSteps(ids(), (shardId) => isCrowded(ctx, shards.get(shardId), hosts));
   return found.sort(compareByTableOrder);
@@ -133,7 +136,7 @@ function isCrowded(ctx: PlanContext, shard: ShardRecord | undefined, byId: Reado
   if (shard?.confirmed === undefined) return false;
   const { spec, confirmed } = shard;
   const hostIds = [...confirmed.voters.values(), ...confirmed.witnesses.values()];
-  // Most shards have no rules, so each of their hosts is looked up only once.
+  // A fast path for the common case of a shard without placement rules: it looks up each host only once.
   if (spec.placement.length === 0) {
     const hosts = hostIds.map((hostId) => byId.get(hostId));
     return hosts.some(

@@ -72,8 +72,9 @@ class ChainSearch {
    */
   readonly #reached = new Map<LeaderTally, Map<HostId, number>>();
   /**
-   * `#keepers` are the hosts at which a chain has ended within a group, by letting the host keep the leadership.
-   * `#givers` are the hosts from which a chain has continued with a shard of another group.
+   * A chain can span several groups of shards, such as keyspaces. `#keepers` are the hosts at which a chain's part in
+   * one group has ended: the host keeps the leadership that it receives, instead of passing one on. `#givers` are the
+   * hosts from which a chain has then continued with a shard of another group.
    */
   readonly #keepers = new Set<HostId>();
   readonly #givers = new Set<HostId>();

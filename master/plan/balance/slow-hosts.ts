@@ -33,6 +33,7 @@ const FACTOR = 4;
  */
 const SHARE = 3;
 
+/** The result of `slowHosts`: the hosts whose leaders should move away. */
 export interface SlowHosts {
   /** Slow hosts, with the reason. */
   readonly hosts: ReadonlyMap<HostId, string>;
@@ -40,7 +41,7 @@ export interface SlowHosts {
   readonly tooMany: string;
 }
 
-/** The part of a planning pass that decides which hosts are slow. */
+/** The part of a planning pass's context that is needed to decide which hosts are slow. */
 interface Pass {
   readonly view: PlanView;
   readonly current: CurrentReports;
@@ -48,6 +49,7 @@ interface Pass {
   readonly memory: PassMemory;
 }
 
+/** Determines the hosts whose log writes or event loop have been much slower than those of the other hosts. */
 export function slowHosts(ctx: Pass): SlowHosts {
   const loads = new Map<HostId, HostLoad>();
   for (const { hostId, load } of ctx.current.all()) if (ctx.host(hostId)?.state === "Up") loads.set(hostId, load);
@@ -71,7 +73,10 @@ export function slowHosts(ctx: Pass): SlowHosts {
   return { hosts: new Map(), tooMany: `${hosts.size} of ${loads.size} hosts are slow: leaders stay where they are` };
 }
 
-/** A host counts as slow after `slowMs` above the limit, and as recovered after `slowWellMs` below half of it. */
+/**
+ * True if the host counts as slow. It becomes slow after `slowMs` above the limit (`now.slow`), and recovers after
+ * `slowWellMs` below half of the limit (`now.well`).
+ */
 function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; readonly well: boolean }): boolean {
   const { slowMs, slowWellMs } = ctx.view.config;
   const timers = ctx.memory.host(hostId);

@@ -201,8 +201,8 @@ function whyNotMove(
 ): OperationEnd | undefined {
   const old = oldMember === undefined ? undefined : memberOf(facts, oldMember);
   const isLastStep = operation.step === operation.steps.length - 1;
-  // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
-  // and must not be canceled.
+  // A move of a non-voting member has no promotion. If its old replica is gone at the last step, the move has done its
+  // job: it has succeeded, and must not be canceled.
   if (old === undefined && isLastStep && stepTargetOf(operation, "promote") === undefined) return undefined;
   const { voters } = facts.shard.spec;
   // The old voter died and was removed before the promotion. Continue, because the shard needs the new voter.
@@ -296,8 +296,8 @@ function whyNotRemove(
       ? undefined
       : { state: "canceled", note: "the witness is needed again" };
   }
-  // The removal that an earlier operation requested may have taken effect after this operation was opened, so check
-  // again that the voter can be spared.
+  // An earlier operation may have requested the removal of another voter, and that removal may have taken effect after
+  // this operation was opened. So check again that this voter can be spared.
   return mayRemoveBeforeReplacement(member) || facts.voters.length > spec.voters
     ? undefined
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
@@ -351,7 +351,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationOutco
 
 /**
  * If the member to remove is the leader, transfers its leadership first, so that the shard needs no election. Returns
- * undefined once the removal may proceed, which it also does if the transfer does not succeed in time.
+ * undefined once the removal may proceed. The removal also proceeds if the transfer does not succeed in time.
  */
 function moveLeaderBeforeRemoval(
   running: RunningOperation,

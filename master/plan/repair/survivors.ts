@@ -219,7 +219,8 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
 }
 
 /**
- * Refines the status of a lost member with its host's answer to the API probe, and with what the other members know.
+ * Refines the status of a lost member with what the other members know, and with the result of the API probe: the
+ * masters' direct call to the API port of the member's silent host.
  */
 function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
   const { member, lost } = status;
@@ -237,8 +238,9 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
 }
 
 /**
- * Returns a warning if a reporting host still has a connection to the member's host. This covers hosts before version
- * 0.4, which cannot relay a probe but do report their connections.
+ * Returns a warning if a reporting host still has a connection to the member's host, which has not answered the
+ * masters' probe. This covers hosts before version 0.4: they cannot relay the probe to that host, but do report their
+ * connections.
  */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {

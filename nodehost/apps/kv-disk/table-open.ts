@@ -1,7 +1,8 @@
 /**
  * Opens the LMDB of a kv-disk table, and verifies it first (nodehost/lmdb). In two cases, the pairs are also compared
- * with the stored count and hash, to detect missing pairs: if the file is suspect, and if the table is small and was
- * stopped cleanly.
+ * with the stored count and hash, to detect missing pairs:
+ * - The file was not closed cleanly, and its check cannot be left to the background.
+ * - The table was stopped cleanly, and is so small that the comparison is quick.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";

@@ -19,6 +19,7 @@ const BUCKET_MS_MAX = 4_000;
 const LEAK_PER_MS = 0.1;
 /**
  * After a late entry is applied, `peakDelayMs` still reports its delay for this long, plus the length of that delay.
+ * For example, a delay of 500 ms is reported for another 2,500 ms.
  */
 const PEAK_MS = 2_000;
 
@@ -77,8 +78,9 @@ export class ApplyDelay {
 
   /**
    * Like `delayMs`, but at least the delay of a recent late entry. Other voters compare themselves with this value.
-   * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. With
-   * the average, a stalled leader would hand over to an equally slow voter that is between two stalls.
+   * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. If
+   * the averages were compared, a stalled leader would transfer its leadership to an equally slow voter that just
+   * happens to be between two stalls.
    */
   peakDelayMs(nowMs: TimeMs): number {
     const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;

@@ -36,7 +36,7 @@ export class Snapshotter {
   #cancel: AbortController | undefined;
   #outbox: SnapshotOutbox | undefined;
   #newest: SnapshotMeta | undefined;
-  /** Index of the newest snapshot received from a leader that replaced the log, even if it is not restored yet. */
+  /** Index of the newest snapshot from a leader with which the log was replaced, even if it is not restored yet. */
   #installedIndex: Index = 0;
   #saving = false;
   #nextAt: Index;
@@ -120,7 +120,7 @@ export class Snapshotter {
     // With jitter, so that shards which grow alike do not take their snapshots together.
     const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
     const isLong = bytes - this.#markBytes >= this.#logBytesMax;
-    // Move the threshold on now, so that a snapshot that fails is not retried immediately.
+    // Raise the threshold before the snapshot is taken, so that a snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
     return isLong;
   }
@@ -247,7 +247,8 @@ export class Snapshotter {
     } catch (error) {
       const meta = this.#newest;
       if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT" || meta === undefined) throw error;
-      // Nothing was applied since the newest snapshot, so all entries that it covers can be removed.
+      // No new snapshot was taken, because nothing was applied since the newest one. Remove all entries that the newest
+      // snapshot covers instead.
       await this.#giveUp(meta, this.#bound(meta.index));
     }
   }

@@ -1,6 +1,7 @@
 /**
- * Decides which web pages may call objects, and under which names. A browser sends requests for every page that its
- * user opens, so without these checks a foreign page could call hosts in the user's network.
+ * Decides which web pages may call objects (the `Origin` header), and under which host names (the `Host` header). A
+ * browser sends requests for every page that its user opens, so without these checks a foreign page could call hosts in
+ * the user's network.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { isAllowedHostName } from "../../../shared/access/index.js";

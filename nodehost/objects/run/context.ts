@@ -97,7 +97,8 @@ function idsOf(running: MethodRun): TaskIdGenerator {
 
 /**
  * Returns the provenance of a new task for an object of this type: the type's current version, and a seed for the ids
- * of the tasks that it will create in turn. Without `name`, the task gets no seed.
+ * of the tasks that the new task will create in turn. The seed is derived from `name`, which says how the task is
+ * created, for example `"schedule", label`. Without `name`, the task gets no seed.
  */
 function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
@@ -306,7 +307,8 @@ function addTaskChange(
 ): void {
   const { invocation, subject, result } = running;
   charge(running, taskSizeBytes({ key: invocation.key, args, label }));
-  // Treat a time in the past as now. Otherwise an object that keeps setting such timers would starve all others.
+  // Treat a time in the past as now. Otherwise an object that keeps setting timers in the past would always be due
+  // first, and would starve all other objects.
   const dueMs =
     timeMs === null || (kind === TaskKind.Timer && isBeforeExpiry(running, timeMs))
       ? timeMs
@@ -334,7 +336,7 @@ function charge({ method, result }: MethodRun, bytes: number): void {
   result.sentBytes += bytes;
 }
 
-/** Throws unless the object can receive a timer, reply or effect result later. */
+/** Called by `what`, which leads to a later timer, reply or effect result. Throws unless the object can receive it. */
 function checkAwaits({ method, subject, draft, result }: MethodRun, what: string): void {
   draft.checkOpen();
   if (result.removed)

@@ -1,10 +1,13 @@
 /**
  * Applies entries to the tasks of a shard: its messages, timers and effects.
  *
- * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with
- * it. A timer is either a row or a task, never both. An effect becomes its result in one step, so it has at most one.
- * An attempt is claimed before it runs, so the count of attempts includes those whose host has died. Attempts that a
- * planned stop has requeued keep their numbers, and are counted separately.
+ * Invariants:
+ * - A timer, an effect and a reply belong to one incarnation of their object, and end with it. An object that is
+ *   removed and created again is a new incarnation (stored-object.ts).
+ * - A timer is either a row in the table of timers or, once it has fired, a task. It is never both.
+ * - An effect becomes its result in one step, so it has at most one result.
+ * - A replica claims an attempt of an effect before it runs the attempt, so the count of attempts includes those whose
+ *   host has died. Attempts that a planned stop has requeued keep their numbers, and are counted separately.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";

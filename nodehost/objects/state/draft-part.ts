@@ -29,8 +29,8 @@ export interface DraftNodeOwner {
 }
 
 /**
- * Maximum length of an array. Each element takes at least one byte, and a longer array would use up memory before the
- * size of the state is checked.
+ * Maximum length of an array. Each element takes at least one byte, so a longer array cannot fit into a state. It is
+ * refused immediately, because it would use up memory before the size of the state is checked.
  */
 const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
@@ -56,6 +56,10 @@ export function shallowCopy(object: Plain): Plain {
   return isDictionary(object) ? Object.assign(Object.create(null), object) : { ...object };
 }
 
+/**
+ * The proxy handler for one object or array (a "part") within the state that a command works on. It reads the original
+ * until the first change, and a shallow copy from then on.
+ */
 export class DraftNode implements ProxyHandler<StateContainer> {
   readonly original: StateContainer;
   readonly proxy: StateContainer;

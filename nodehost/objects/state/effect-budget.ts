@@ -7,7 +7,7 @@ import { LIMITS } from "../../../shared/limits.js";
 
 /**
  * While the shard's effects exceed their memory budget, new effects are refused for an object whose effects use more
- * than this. The value does not shrink with the budget, so that small users are refused last.
+ * than this. The value does not shrink with the budget, so that objects with few effects are refused last.
  */
 const LARGE_BYTES = 1024 * 1024;
 /**
@@ -34,7 +34,10 @@ export interface EffectLimits {
 }
 
 export class EffectBudget {
-  /** Memory use per object, keyed by its incarnation, and per effect name, keyed by object type and name. */
+  /**
+   * Memory use per object and per effect name. A numeric key is an object's incarnation, the id under which its effects
+   * are stored. A string key is made of an object type and an effect name.
+   */
   readonly #used = new Map<number | string, { bytes: number; resultBytes: number }>();
   #bytes = 0;
 

@@ -1,7 +1,7 @@
 /**
  * Makes calls wait for an object that has expired but is not removed yet, on any replica. The runner is told to handle
- * that object first. Only the runner's clock decides on the expiry, so another replica continues when the runner says
- * that the object is still alive, even if its own clock disagrees.
+ * that object first. Only the runner's clock decides on the expiry. So if the runner says that the object is still
+ * alive, another replica lets its waiting calls continue, even if the object has expired by its own clock.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
@@ -86,8 +86,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Asks the runner to process this expired object first. When that is done, the most recently given `resume` is
-   * called.
+   * Asks the runner to process this expired object first. When that is done, `resume` is called. If several calls for
+   * the object pass a `resume`, only the last one is called.
    */
   hurry({ type, key }: ObjectName, resume?: () => void): void {
     if (this.#isClosed) return;
@@ -112,7 +112,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Serves the `expire` operation, with which another replica asks the runner about an object for which its calls wait.
+   * Serves the `expire` operation on the runner. Another replica sends it when its calls wait for an object that has
+   * expired by its clock, and resumes those calls after the answer.
    */
   async serve(object: ObjectName, options: CallOptions): Promise<undefined> {
     if (!this.#election.check()) await this.#election.catchUp(options);

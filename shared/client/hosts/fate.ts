@@ -98,8 +98,9 @@ export interface BlockingCall {
 }
 
 /**
- * Returns until when an attempt of this call may keep waiting on a blocked host. `NEVER` means that the attempt moves
- * to another host as soon as its host is silent.
+ * Returns until when an attempt of this call may keep waiting on a blocked host. The call may itself be what blocks the
+ * host, and would then block the next host too. `NEVER` means that the attempt moves to another host as soon as its
+ * host is silent.
  */
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
   // A call that may have blocked two hosts must not block a third.

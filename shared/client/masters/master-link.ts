@@ -98,7 +98,10 @@ export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Prom
   throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
-/** Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". */
+/**
+ * Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". `all` completes
+ * that error's message with what the call does without a list, for example "compare all".
+ */
 export async function resolveShardRefs(
   ask: MastersCaller,
   shards: readonly ShardRef[] | undefined,

@@ -142,8 +142,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #check = new OptionCheck("ObjectClient");
   readonly #warnings = new CallWarnings();
   /**
-   * The caller name by which the hosts know this client. A client without a certificate has no name. For other clients
-   * this field is undefined until a host has been asked (`askCaller`).
+   * The caller name by which the hosts know this client. A client without TLS has no name, so its `caller` is undefined
+   * from the start. For other clients this field is undefined until a host has been asked (`askCaller`).
    */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
@@ -342,8 +342,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async status(): Promise<ObjectShardStatus[]> {
     return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
-      // Filter out removed replicas. A shard still lists the object type versions that they have reported, unless these
-      // versions stop the leader from running commands.
+      // Filter out removed replicas. The shard's status still lists the object type versions that a removed replica has
+      // reported. (It drops such a replica's versions only if they stop the leader from running commands.)
       const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
       return {
         ...status,

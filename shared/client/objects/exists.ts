@@ -36,8 +36,8 @@ export async function existsAsCaller(
     const { value } = await route.call({ ...operationCall(shardId, "exists", object), caller: route.caller }, signal);
     return decodeValue(value) === true;
   } catch (error) {
-    // Key and caller are already checked, and the error for an unknown type has a `reason`. So this error means that
-    // the host lacks the operation.
+    // The key and the caller are already checked, and the error for an unknown object type has a `reason`. So a
+    // DL_ERR_INVALID_ARGUMENT without a `reason` means that the host lacks the `exists` operation.
     if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT" || error.reason !== undefined) throw error;
     throw new OpError("DL_ERR_VERSION", "caller of exists needs hosts of version 0.5 or later", { cause: error });
   }

@@ -317,9 +317,9 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
 }
 
 /**
- * The errors which mean that the keyspace's shards were replaced, with an explanation for the reader. These errors no
- * longer occur once the client has found the new shards. The reader's next loop then checks its cursor against those
- * shards.
+ * The errors which mean that the keyspace's shards were replaced, with an explanation for the feed's reader. These
+ * errors no longer occur once the client has found the new shards. When the reader then starts a new loop over the
+ * feed, its cursor is checked against the new shards.
  */
 const REPLACED: Partial<Record<ErrorCode, string>> = {
   DL_ERR_SHARD_NOT_FOUND: "a shard of the keyspace is gone, as during a restore",

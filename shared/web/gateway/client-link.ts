@@ -37,7 +37,10 @@ const MARKS_MAX = 1_024;
 export class ClientLink {
   readonly #env: Pick<Context["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
-  /** The unacknowledged beats, each with the total number of bytes that were sent before it. */
+  /**
+   * The `beat` messages that the client has not acknowledged yet, each with the total number of bytes that were sent
+   * before it. Its acknowledgment shows that these bytes were delivered.
+   */
   readonly #marks: { readonly token: number; readonly sent: number }[] = [];
   #sent = 0;
   #marked = 0;

@@ -63,8 +63,8 @@ export function followSource(follow: (start: Start) => ObjectWatch<unknown>, sta
       rows.push(row);
       position = { after: row.cursor };
     },
-    // If the object was replaced, start over silently only if the application gave no `after`. With `after`, the
-    // application keeps earlier rows itself, and must learn that they are outdated.
+    // If the object was replaced, start over without reporting an error, but only if the application gave no `after`.
+    // With `after`, the application keeps earlier rows itself, and must learn that they are outdated.
     isOutdatedBy: (error) => start.after === undefined && Object(error).code === "DL_ERR_OBJECT_REPLACED",
     content: () => ({ rows: [...rows] }),
   };

@@ -17,8 +17,9 @@ import type { LineSorter } from "./sorter.js";
 /** The kinds of entries. Their values sort in the order in which `FoldedObject` must receive them. */
 const KIND = { history: "0", head: "1", timer: "2", row: "3" } as const;
 /**
- * The `age` of the first change. An age is a counter in each line that is sorted. Each later change has a lower age, so
- * that it sorts earlier. All ages have the same number of base-36 digits, so that they sort as text.
+ * The `age` of the first change. Each line that is to be sorted contains the age of its change, which counts down from
+ * this value. So a later change has a lower age, and sorts earlier. All ages have the same number of base-36 digits, so
+ * that they sort as text.
  */
 const FIRST_AGE = 36 ** 9 - 1;
 
@@ -80,11 +81,12 @@ export class ArchiveExportBuilder {
   }
 
   /**
-   * Adds one change to the history that decides which objects have changed after `--changed-after`. Call it in order,
-   * from the base directory (format.ts) that contains that time up to the last mark. Each base begins with a listing of
-   * all objects, including unchanged ones, so a record alone does not prove a change. Therefore the object's revisions,
-   * which change whenever it does, are compared. Revisions can repeat after a restore, so a checksum of the state is
-   * compared too.
+   * Adds one change to the history that decides which objects have changed after `--changed-after`. Call it for the
+   * changes in order, from the base directory (format.ts) that contains that time up to the last mark.
+   *
+   * Each base begins with a listing of all objects, including unchanged ones, so a record alone does not prove a
+   * change. Therefore the object's revisions are compared, because its revision changes whenever the object does.
+   * Revisions can repeat after a restore, so a checksum of the state is compared too.
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
@@ -197,8 +199,9 @@ class FoldedObject {
   }
 
   /**
-   * True if the object belongs in the export. With `--changed-after`, that includes an object that was created after
-   * the given time. Such an object exists at the archive's last mark, and has no entry from before the given time.
+   * True if the object belongs in the export. With `--changed-after`, an object that was created after the given time
+   * counts as changed too. The second condition detects such an object: it has no entry from before the given time, and
+   * exists at the archive's last mark.
    */
   #isChosen(): boolean {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));

@@ -63,7 +63,10 @@ export function undefinedIfMissing<T>(read: () => T): T | undefined {
   }
 }
 
-/** Returns the names of the base directories of an archive, oldest first. */
+/**
+ * Returns the names of the base directories of an archive, oldest first. A base holds a listing of all objects, and the
+ * changes that followed it.
+ */
 export function basesIn(directory: string): string[] {
   return (undefinedIfMissing(() => readdirSync(directory)) ?? []).filter((name) => BASE_NAME.test(name)).sort();
 }

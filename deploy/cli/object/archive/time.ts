@@ -7,8 +7,8 @@ const TIME =
 const FORMS = 'a time such as "2030-01-31 14:05", 2030-01-31T13:05:00Z, 14:05 for today, or now';
 const MINUTE_MS = 60_000;
 /**
- * Matches an ambiguous duration such as 3M. For rclone and systemd, a capital M means months. After a larger unit, as
- * in 1H30M, it can only mean minutes.
+ * Matches an ambiguous duration such as 3M, which could mean 3 minutes or, as in rclone and systemd, 3 months. A
+ * duration such as 1H30M does not match: after a larger unit, a capital M can only mean minutes.
  */
 const MONTHS_OR_MINUTES = /^\s*[\d.]+ ?M(?![a-zA-Z])/;
 const UNITS_MS = { day: 86_400_000, hour: 3_600_000, minute: MINUTE_MS };
