@@ -7,7 +7,7 @@ import { deriveControlTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
 import { type FullSettings, portOf, type SingleProcessSettings, securityOf } from "./settings.js";
 
-/** The settings that mean the same for every host. */
+/** The settings that mean the same for every host, whether it runs in one process with its master or separately. */
 export type HostSettings = SingleProcessSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
 /**

@@ -100,8 +100,8 @@ export async function ensureMainKeyspace(starting: StartupContext, address: stri
 }
 
 /**
- * Turns on automatic splitting for an existing keyspace. If an operator has set a shard count, it only warns, because
- * otherwise each restart would undo the operator's change.
+ * Turns on automatic splitting for an existing keyspace. If an operator has set a shard count, this function only
+ * warns, because otherwise each restart would undo the operator's change.
  */
 async function turnOnAuto(keyspace: KeyspaceRecord, address: string, warn: StartupContext["warn"]): Promise<void> {
   const { wanted } = growthSettingsOf(keyspace);

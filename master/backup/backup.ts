@@ -179,7 +179,8 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
     progress.total = 1 + shardsOf(db, mastersOnly).filter((shard) => !isRestoring(shard)).length;
     if (attempt === 1) await target.begin({ shards: progress.total, mastersOnly });
     const entry = await exportShard(run, MASTER_SHARD, () => mastersSource(run));
-    // A split that was proposed just before the backup began may have been applied since.
+    // A split that was proposed just before the backup began may have been applied since `db` was read. The export may
+    // then differ from `db`, so try again.
     const isSettled = splitsBetween(db, store.view()).length === 0;
     if (isSettled || attempt === ATTEMPTS || env.now() >= untilMs) return { db, entry };
   }
@@ -255,10 +256,11 @@ async function saveWhenFree(
 
 /**
  * Exports all shards of a keyspace from a consistent cut: one state per shard, such that no message between the shards
- * is lost or duplicated. Hosts retain (pin) these states until they are exported (keyspace-cut.ts). A pinned state is
- * lost if its host fails, and a later state of that shard would be inconsistent with the others. So the whole keyspace
- * is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent data is better
- * than none.
+ * is lost or duplicated. Hosts retain (pin) these states until they are exported (keyspace-cut.ts).
+ *
+ * A pinned state is lost if its host fails. A later state of that shard would be inconsistent with the others, so the
+ * whole keyspace is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent
+ * data is better than none.
  */
 async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;

@@ -26,7 +26,9 @@ export function refused(code: ErrorCode, detail: string, id = 0): CommandResult 
   return { code, id, detail };
 }
 
-/** `value` is 1 for "ok" and 0 for a refusal. */
+/**
+ * Encodes the result of a command for shard 0's state machine. The returned `value` is 1 for "ok" and 0 for a refusal.
+ */
 export function encodeResult(result: CommandResult): EncodedCommandResult {
   const data = new ByteWriter(64).u64(result.id).text(result.code).text(result.detail).finish();
   return { value: result.code === "ok" ? 1 : 0, data };

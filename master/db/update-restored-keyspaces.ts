@@ -106,8 +106,9 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!hasValidIdLength(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
-  // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name becomes the default,
-  // even if another keyspace was the only one for a while. So the name must not be overwritten in that case.
+  // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name must become the
+  // default, even if another keyspace was the only one for a while. So skip `rememberOnlyKeyspace` in that case,
+  // because it would make that other keyspace the default.
   if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

@@ -28,8 +28,8 @@ export class MachineTally {
 
   get silent(): number {
     let silent = this.#silent;
-    // Divide per machine, instead of adding 1/n per host, so that a machine whose hosts are all silent counts as
-    // exactly 1.
+    // Divide per machine, instead of adding 1/n per host, to avoid rounding errors: a machine whose hosts are all
+    // silent must count as exactly 1.
     for (const counts of this.#machines.values()) silent += counts.silent / counts.hosts;
     return silent;
   }

@@ -92,8 +92,8 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
-  // A spare that failed to join stays a member until the next spare is added. The dead master may have been removed
-  // already, and then the failed spare is the only sign for a new leader that a replacement is unfinished.
+  // A spare that failed to join stays a member until the next spare is added. If the dead master has been removed
+  // already, that failed spare is the only sign from which a new leader can tell that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };

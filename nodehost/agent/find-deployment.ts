@@ -18,7 +18,7 @@ import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 const TIMEOUT_MS = 10_000;
 const ASK_MS = 2_000;
 const PAUSE_MS = 250;
-/** Pause between attempts once the host has opened without an answer. */
+/** Pause between further attempts to get the deployment id, after the host has had to open without it. */
 const LATE_PAUSE_MS = 1_000;
 
 /**
@@ -34,7 +34,8 @@ export async function findDeployment(
   const masters = connectMasters(link, options);
   const client = masters.createAsker(hostToBe(hostId));
   const endMs = env.now() + TIMEOUT_MS;
-  // While NATS cannot be reached, nothing else keeps the process alive: the timers of an Env do not, and no port is open yet.
+  // This sleep only keeps the process alive. While NATS cannot be reached, nothing else does: the timers of an Env do
+  // not, and no port is open yet.
   const keepAlive = new AbortController();
   if (masters.url !== "") void sleep(2 * TIMEOUT_MS, keepAlive.signal);
   try {

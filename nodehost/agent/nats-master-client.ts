@@ -89,7 +89,7 @@ export class NatsMasterClient implements IMasterClient {
   #waiting = new AbortController();
   /**
    * Milliseconds since the last message of a master. A timer adds `SILENCE_TICK_MS` each time it fires, instead of
-   * reading the clock. So a stall of this process adds little.
+   * reading the clock. So a stall of this process adds little, and is not mistaken for a silence of the masters.
    */
   #silentMs = 0;
   /** The timeout of the last report, which equals the current report interval. */
@@ -137,7 +137,8 @@ export class NatsMasterClient implements IMasterClient {
     const { bus, env } = this.#options;
     const search = new NatsServerSwitcher(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
-      // The silence also counts while the server refuses a subscription, because another server may allow it.
+      // The masters' silence counts while the bus is connected. It also counts while the NATS server refuses a
+      // subscription, because switching to another server may help then.
       const { connected, lostSubscription } = bus.status();
       this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
       search.poll(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
@@ -279,8 +280,8 @@ function guarded(env: Env, handle: (message: BusMessage) => void): (message: Bus
 }
 
 /**
- * Asks the masters on the bus for their deployment id. Throws if the answers differ, because two deployments share the
- * broker.
+ * Asks the masters on the bus for their deployment id. Throws if the answers differ, which means that two deployments
+ * share the broker.
  */
 export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptions): Promise<number> {
   const replyTo = discoverReplySubject(env.random.hex(8));

@@ -13,6 +13,7 @@ import type { MachineKind } from "../logdb/port.js";
 import { writeDurably } from "./host-dir.js";
 
 export const EXPORTED_SNAPSHOT = "snapshot.dls";
+/** The name of the file that holds an export's `ExportDescription`. */
 export const EXPORTED_DESCRIPTION = "export.json";
 const VERSION = 1;
 const KINDS: readonly string[] = ["memory", "concurrent", "onDisk"] satisfies readonly MachineKind[];

@@ -14,8 +14,9 @@ import type { Replica } from "./replica.js";
 const RESTART_WINDOW_MS = 600_000;
 
 /**
- * Whether a shard is quiesced ("idle"). The leaders of active and idle shards are spread separately, so that many idle
- * shards do not hide a few active ones.
+ * Whether a shard is quiesced ("idle"), so that it sends no heartbeats. The leaders of active and idle shards are
+ * spread separately. Otherwise many idle shards would dominate the counts, and hide that the few active ones are spread
+ * unevenly.
  */
 export type ShardActivity = "active" | "idle";
 

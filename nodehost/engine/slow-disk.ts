@@ -71,8 +71,9 @@ export class SlowDiskMonitor {
   #slowAfterMs = Number.POSITIVE_INFINITY;
   #checkedMs: TimeMs = 0;
   /**
-   * How long the current append has been running, counting at most one tick per check. A busy event loop, as in a cold
-   * start with thousands of shards, learns late that a write has finished, and the disk is not to blame for that delay.
+   * How long the current append has been running, counting at most one tick per check. The limit keeps the disk from
+   * being blamed for a busy event loop, as in a cold start with thousands of shards, which learns late that a write has
+   * finished.
    */
   #waitedMs = 0;
   /** The replicas that began a leadership transfer during the current append. */
@@ -116,7 +117,8 @@ export class SlowDiskMonitor {
     const replicas = isBacklogged ? [...given] : given;
     if (!isBacklogged) this.#outrun = undefined;
     // Under overload all disks are busy with long appends that end at different moments, so some peer is always ahead
-    // for a while. Then only a lasting lead counts, or an append that hangs.
+    // for a while. While commands are held back, only two things therefore count as signs of a slow disk: a peer that
+    // stays ahead (`#backlogAgeMs`), or an append that hangs.
     const appendMs = this.#ports.appendAgeMs();
     const isAppendTelling = !isHoldingBack || appendMs > HANG_FACTOR * this.#slowAfterMs;
     const ageMs = Math.max(isAppendTelling ? appendMs : 0, isBacklogged ? this.#backlogAgeMs(replicas, nowMs) : 0);
@@ -128,8 +130,9 @@ export class SlowDiskMonitor {
       return [];
     }
     const all = [...replicas];
-    // After a stall of this process it is not known which hosts were ahead at half of `#slowAfterMs`. If the append
-    // hangs, any host that is ahead later will do.
+    // `#faster` is determined once, when the append has run for half of `#slowAfterMs`. If this process was stalled and
+    // missed that moment, no host is known to be faster. If the append hangs, any host that is ahead at a later check
+    // will do.
     const hangs = ageMs > HANG_FACTOR * this.#slowAfterMs;
     if (hangs) this.#faster = hostsAhead(all, 0);
     else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all, 1 / 2) : new Set();

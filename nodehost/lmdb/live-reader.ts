@@ -38,7 +38,10 @@ const UNCOPIED = {
   decode: ({ buffer, byteOffset, length }: Buffer) => Buffer.from(buffer, byteOffset, length),
 };
 
-/** One line of the child's stdin, as JSON. */
+/**
+ * A request to the child process to check the LMDB in `directory`, sent as one line of JSON on its stdin. With
+ * `isWhole`, the child reads everything in one transaction, so that the totals can be compared.
+ */
 export interface CheckRequest {
   readonly directory: string;
   readonly isWhole: boolean;
@@ -58,13 +61,13 @@ export async function runCheckChildProcess(createChecker: () => RecordChecker): 
 }
 
 async function check({ directory, isWhole }: CheckRequest, checker: RecordChecker): Promise<void> {
-  // lmdb may crash on a file that it cannot open, which would look like damage.
+  // Check the access to the files first: lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
   writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
   readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
-  // The host may remove or replace the file as soon as it has the verdict.
+  // Close the file before reporting the verdict, because the host may remove or replace the file as soon as it has it.
   await db.close();
   writeSync(STDOUT, CheckProgressLine.Sound);
 }

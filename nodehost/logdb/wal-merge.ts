@@ -1,5 +1,6 @@
 /**
- * Replays the frames that wal-scan.ts finds, and decides for each replica whether its log is complete.
+ * Replays the frames (writes of the log) that wal-scan.ts finds, and decides for each replica whether its log is
+ * complete.
  *
  * Each record names the frame that has its replica's previous record. If that is not the frame that was last replayed
  * for the replica, a record is missing, and the replica is "broken". If frames of unknown content are lost, every

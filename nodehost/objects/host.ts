@@ -95,7 +95,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
-/** Returns `env`, with a fallback logger in place of its logger if nobody reads that logger's output. */
+/** Returns `env`. If `env` has only the default logger, whose output nobody reads, a fallback logger replaces it. */
 function withReadLogger(env: Env): Env {
   return isDefaultLogger(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }

@@ -54,8 +54,9 @@ export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
 }
 
 /**
- * True if `change` adds a voter or witness, or promotes a non-voting member. Any other addition is refused when it is
- * applied. No other change is pending, so `change` will be applied to the current membership.
+ * True if `change` is a valid addition of a voter or witness, or a valid promotion of a non-voting member. Any other
+ * such request is refused when it is applied. The result can be predicted here because no other change is pending, so
+ * `change` will be applied to the current membership.
  */
 function isAddition(membership: Membership, change: ConfigChange): boolean {
   const { kind, replicaId, expectedConfigChangeIndex: expected } = change;

@@ -89,7 +89,7 @@ export function becomeCandidate(s: RaftState): void {
 
 /**
  * Makes this replica the leader, and appends an empty entry, because entries of earlier terms can only be committed
- * together with an entry of the current term (P01).
+ * together with an entry of the current term (P01 in docs/internals/pitfalls.md).
  */
 export function becomeLeader(s: RaftState): void {
   s.role = "leader";
@@ -142,7 +142,8 @@ export function giveVote(s: RaftState, candidate: ReplicaId): void {
 
 /**
  * True if this replica may start an election: it is a voter, has restored its state, and has applied every membership
- * change that it knows to be committed. Otherwise it might count votes by an outdated quorum (P13).
+ * change that it knows to be committed. Otherwise it might count votes by an outdated quorum (P13 in
+ * docs/internals/pitfalls.md).
  */
 export function canCampaign(s: RaftState): boolean {
   if (!s.isVoter || s.config.witness || s.removed !== undefined || s.restoring !== undefined || s.term >= COUNTER_MAX)

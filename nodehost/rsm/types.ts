@@ -65,7 +65,10 @@ export interface RsmSink {
 export interface RsmOptions {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** Counts the starts of this replica. Only entries whose key has this value are reported to the sink. */
+  /**
+   * Counts the starts of this replica. An entry's request key records the incarnation that proposed it, and only the
+   * results of this incarnation's entries are reported to the sink.
+   */
   readonly incarnation: number;
   readonly machine: StateMachineWithKind;
   /** Membership before the first entry: the initial voters with lineage 0 and config change index 0, or empty. */
@@ -75,8 +78,8 @@ export interface RsmOptions {
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
   /**
-   * The scheduler that gives snapshots and hashing their share of the event loop. Without it, they wait only for the
-   * disk.
+   * The scheduler that limits snapshots and hashing to their share of the event loop. Without it, they pause only while
+   * they wait for the disk.
    */
   readonly slicer?: TimeSlicer | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
@@ -285,7 +288,10 @@ export interface SnapshotStore {
     chunks: AsyncIterable<Uint8Array>,
     resumeAt?: (offset: number) => void,
   ): Promise<SnapshotMeta>;
-  /** Removes old snapshots of the replica. Keeps the newest `keep` up to `newest.index`, and always `newest` itself. */
+  /**
+   * Removes old snapshots of the replica. Of the snapshots up to `newest.index`, it keeps the `keep` most recent ones.
+   * It always keeps `newest` itself.
+   */
   prune(shardId: ShardId, replicaId: ReplicaId, newest: SnapshotMeta, keep: number): Promise<void>;
   /** Removes temporary directories and snapshots that are not in `recorded`. Call it before replicas run. */
   removeOrphans(recorded: ReadonlyMap<string, SnapshotMeta>): Promise<void>;

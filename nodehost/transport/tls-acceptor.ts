@@ -23,7 +23,8 @@ export class TlsAcceptor {
   constructor(core: TransportCore, { certificates }: TransportTls, enter: AcceptedSocketHandler) {
     this.#core = core;
     this.#enter = enter;
-    // TLS does not reject a bad certificate itself: only after the handshake can the reason for a refusal be sent.
+    // Let the handshake succeed even with a bad certificate, and check the certificate afterwards. Only after the
+    // handshake can the reason for a refusal be sent to the peer.
     const judged = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: core.limits.connectTimeoutMs };
     this.#server = createServer({ ...judged, ...certificates.current.pem });
     this.#server.on("secureConnection", (socket) => {

@@ -20,7 +20,10 @@ export interface WorkerStateMachineRunnerParts {
   readonly machine: StateMachineWithKind;
   readonly ask: StreamRequestSender;
   readonly now: () => TimeMs;
-  /** Called before each part of a batch, with the number of entries applied so far. */
+  /**
+   * Called before each part of a batch is passed to the state machine, with the number of the batch's entries that are
+   * applied so far.
+   */
   readonly onEntry: (applied: number) => void;
 }
 
@@ -103,9 +106,9 @@ export class WorkerStateMachineRunner {
   }
 
   /**
-   * Applies entries until `workerAnswerMs` have passed. It awaits nothing but the state machine's own promises. The
-   * thread records which state machine is running only until the first `await`, and the host needs that record to
-   * attribute a crash of the thread to this state machine.
+   * Applies entries until `workerAnswerMs` have passed. It must await nothing but the state machine's own promises,
+   * because the thread records which state machine is running only until the first `await`. The host needs that record
+   * to attribute a crash of the thread to this state machine.
    */
   async #updateInto(results: Result[], entries: readonly SmEntry[]): Promise<void> {
     const { now, onEntry } = this.#parts;

@@ -124,7 +124,8 @@ export class StateMachineThread {
       return await this.#channel.call(request, signal);
     } finally {
       this.#calls -= 1;
-      // Do not unref an ended thread: `leave` waits for its end.
+      // Do not unref a thread that is being terminated: `leave` waits for its exit, and the process must stay alive
+      // until then.
       if (this.#calls === 0 && !this.#ended) this.#worker.unref();
     }
   }

@@ -14,8 +14,8 @@ export interface ControlTiming {
   /** A host that has not reported for this long gets no new replicas. */
   readonly suspectMs: number;
   /**
-   * A host that has not reported for this long counts as disconnected. It counts towards an outage, and operations that
-   * need the host wait for it.
+   * A host that has not reported for this long counts as disconnected. The masters count such hosts to detect an
+   * outage, and operations that need the host wait for it.
    */
   readonly disconnectedMs: number;
   /** A host that has not reported for this long has its replicas replaced, if shard leaders cannot reach it either. */

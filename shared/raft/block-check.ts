@@ -14,6 +14,7 @@ export const UNCOMPRESSED_LENGTH_OFFSET = 52;
 /** Maximum size of a block, for builders and decoders. */
 export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
 export const ENTRY_HEADER_BYTES = 6;
+/** A bit of a block's flags: the block contains a membership change. */
 export const FLAG_BLOCK_CONFIG = 1;
 /** A bit of a block's flags: its entries are of type `Metadata`, the placeholders that a witness stores. */
 export const FLAG_BLOCK_METADATA = 2;

@@ -242,8 +242,8 @@ interface SharedSettings {
 
 /**
  * Adds the settings that all machines share to `drumline.yaml`, and keeps whatever else the file says. Runs `work` only
- * if the file can be written, and changes the file only if `work` succeeds. Resolves to its path, or to undefined if
- * there is nothing to add. Rejects with DL_ERR_INVALID_CONFIG, and with the errors of `work`.
+ * if the file can be written, and changes the file only if `work` succeeds. Resolves to the file's path, or to
+ * undefined if there is nothing to add. Rejects with DL_ERR_INVALID_CONFIG, and with the errors of `work`.
  */
 async function withSettingsFile(
   configPath: string | undefined,

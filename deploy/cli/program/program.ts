@@ -174,8 +174,8 @@ async function perform(program: Command, action: Action): Promise<number | undef
     const result = await action(call);
     return typeof result === "number" ? result : undefined;
   } catch (error) {
-    // Host ids are replaced by names only in errors from servers, which have a cause. Other errors keep their ids, for
-    // example the error for an argument that matches several hosts.
+    // Replace host ids by names only in errors from servers, which are recognized by having a `cause`. Other errors
+    // keep their ids, for example the error for an argument that matches several hosts.
     if (isOpError(error) && error.cause !== undefined) {
       await output.learnNames(error.message);
       error.message = output.named(error.message);

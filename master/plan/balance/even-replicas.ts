@@ -19,7 +19,10 @@ import type { ReplicaBalanceObstacle, Wait } from "../waits.js";
 import { createBalanceGroupNamer, findCountImbalance, replicaCounts } from "./balance-counts.js";
 import { factsIfMovable, mayMoveForBalance, type ShardMoveHistory, startMove } from "./moves.js";
 
-/** The search for one move tries at most `TARGETS_MAX` hosts of each class, and `SHARDS_TRIED_MAX` shards per host. */
+/**
+ * The search for one move tries at most `TARGETS_MAX` target hosts of each class (same labels, same zone, all others),
+ * and `SHARDS_TRIED_MAX` shards per host.
+ */
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
 /**
@@ -46,7 +49,10 @@ export class ReplicaBalancingRun {
   readonly #recent: ReadonlyMap<ShardId, ShardMoveHistory>;
   readonly #counts: Map<HostId, number>;
   readonly #tolerance: number;
-  /** The shards that each host will have after the open moves, by group. Listed when first needed. */
+  /**
+   * The shards that each host will have after the moves in progress, by group (such as a keyspace). A host's shards are
+   * listed when they are first needed.
+   */
   readonly #groups = new Map<HostId, Map<string, ShardId[]>>();
   #groupOf: ((shard: ShardRecord) => string) | undefined;
 
@@ -227,7 +233,7 @@ export class ReplicaBalancingRun {
 
 /**
  * True if the move does not worsen the shard's spread over failure domains. This cheap first check rules out most moves
- * between zones without deriving the facts of the shard.
+ * between zones, without the cost of computing the shard's `ShardFacts`.
  */
 function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
   const voters = [...(confirmed?.voters.values() ?? [])];

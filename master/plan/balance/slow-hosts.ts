@@ -37,7 +37,7 @@ const SHARE = 3;
 export interface SlowHosts {
   /** Slow hosts, with the reason. */
   readonly hosts: ReadonlyMap<HostId, string>;
-  /** Set if too many hosts are slow to move their leaders; otherwise empty. */
+  /** If so many hosts are slow that no leaders are moved, a message that says so. Otherwise empty. */
   readonly tooMany: string;
 }
 
@@ -89,7 +89,8 @@ function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; rea
 
 /**
  * Returns the median of the values that are at least `least`. For an even number of values it is the lower of the two
- * middle values, so that one of only two hosts can be slow.
+ * middle values. With the higher one, the slower of only two hosts would be compared with itself, and could never count
+ * as slow.
  */
 function middleOf(values: readonly number[], least: number): number {
   const known = values.filter((value) => value >= least).sort((a, b) => a - b);

@@ -17,8 +17,8 @@ export interface OperationOutcome {
 export const IDLE_OUTCOME: OperationOutcome = { actions: [], doing: "", waiting: NO_WAITS };
 
 /**
- * Returns an outcome with one action. `action` is undefined if a request could not be built, and the outcome then says
- * that it waits for the host's request limit.
+ * Returns an outcome with one action. `action` is undefined if a request to a host could not be built. The outcome then
+ * says that the operation waits because the host is at its limit of concurrent requests.
  */
 export function outcomeWithAction(action: PlannedAction | undefined, doing: string): OperationOutcome {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };

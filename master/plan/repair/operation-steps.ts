@@ -71,8 +71,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (facts.leader === undefined) return outcomeWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
-  // Shard 0 records a failure against the replica of the current step. The current step is the removal of the old
-  // replica. So advance to the next step first, and the new replica is blamed instead.
+  // Shard 0 records a failure against the replica of the current step. Here that step is the removal of the old
+  // replica, but the new replica is at fault. So advance to the next step first, so that the new replica is blamed.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = buildFinishAction(ctx, { ...operation, step }, end.state, end.note);
@@ -265,8 +265,8 @@ function whyEndAfterPromotion(
   if (old === undefined) return undefined;
   const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
-  // An earlier, canceled operation may have requested a removal that took effect after this operation was opened. The
-  // old voter is then no longer surplus.
+  // An earlier, canceled operation may have requested the removal of another voter, which took effect after this
+  // operation was opened. The old voter is then no longer surplus.
   if (old.role === "voter" && facts.voters.length <= facts.shard.spec.voters && !mayRemoveBeforeReplacement(old))
     return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);

@@ -151,7 +151,10 @@ function compareSurvivors(a: Survivor, b: Survivor): number {
   );
 }
 
-/** True if `a` has entries that `b` does not have. */
+/**
+ * True if the log of `a` is more up to date than the log of `b`, as in a Raft election. `a` then has entries that `b`
+ * does not have.
+ */
 export function hasMoreCompleteLog({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boolean {
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }

@@ -30,8 +30,9 @@ import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf } from "./pause.js";
 
 /**
- * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. A reported
- * size may be too low by a quarter, so this value ensures that the split happens before the shard reaches 64 MiB.
+ * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. It is well
+ * below 64 MiB, because a reported size may be too low by a quarter. This ensures that the split happens before the
+ * shard really reaches 64 MiB.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
@@ -160,9 +161,10 @@ function densityOf({ weight, slots }: Part): number {
 }
 
 /**
- * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. Keys
- * are spread evenly over the slots (the hash buckets that shards own). So the other shards' median size per slot, times
- * this shard's number of slots, estimates how much of this shard consists of ordinary objects.
+ * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. For
+ * that, it estimates how much of the shard consists of ordinary objects. Keys are spread evenly over the slots (the
+ * hash buckets that shards own), so the estimate is the other shards' median size per slot, times this shard's number
+ * of slots.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);

@@ -71,7 +71,10 @@ export class Snapshotter {
     return this.#newest;
   }
 
-  /** Size of the entries that were applied since the last snapshot. A new member needs them, too. */
+  /**
+   * Size of the entries that were applied since the last snapshot. A new member needs these entries in addition to the
+   * snapshot.
+   */
   get logBytes(): number {
     return this.#replica.rsm.enqueuedBytes - this.#markEnqueuedBytes;
   }
@@ -339,8 +342,9 @@ export class Snapshotter {
   }
 
   /**
-   * Number of entries covered by this snapshot that stay in the log. The default is also bounded in bytes. A member
-   * that is further behind than that gets the snapshot, which is cheaper than replaying the entries.
+   * Number of entries covered by this snapshot that stay in the log. By default that is `compactionOverhead`, but also
+   * bounded by the entries' size in bytes. A member that is further behind than this bound gets the snapshot, which is
+   * cheaper than replaying the entries.
    */
   #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;

@@ -9,10 +9,11 @@ import type { StoredObject } from "../state/stored-object.js";
 import { timerPage } from "./timer-transfer.js";
 
 /**
- * Returns an object's revision for an export: the log index of its last change, and a checksum. The checksum covers the
- * shard's lineage. That is not enough, because two keyspaces, or two restores of one backup, can have the same lineage.
- * So it also covers the content. It covers the alarm and timers because firing them does not necessarily change the
- * object's log index.
+ * Returns an object's revision for an export: the log index of its last change, and a checksum. The checksum covers:
+ * - The shard's lineage.
+ * - The object's content. The lineage alone is not enough, because two keyspaces, or two restores of one backup, can
+ *   have the same lineage.
+ * - The alarm and timers, because firing them does not necessarily change the object's log index.
  */
 export function revisionOf(
   machine: ShardMachine,

@@ -43,8 +43,8 @@ export function lazyAuthorizeContext(state: () => StateContainer): AuthorizeCont
 export class ObjectAuthorizer {
   readonly #application: Application;
   /**
-   * The types whose `authorize` has read the state although it declares no fourth parameter, through which the state is
-   * passed. A wrapper function with `...args` does that.
+   * `authorize` gets the state through its fourth parameter. These are the types whose `authorize` has read the state
+   * although it does not declare that parameter, as happens with a wrapper function that takes `...args`.
    */
   readonly #stateReaders = new Set<ObjectDefinition>();
   readonly #tags = new WeakMap<object, { readonly definition: ObjectDefinition; readonly tag: string }>();
@@ -73,7 +73,8 @@ export class ObjectAuthorizer {
     if (this.usesState(definition)) return false;
     const probes = this.#probes;
     const verdict = this.#application.authorize(definition, question, this.#probe);
-    // `authorize` has tried to read the state, so ignore its verdict, even if it has caught the probe's error.
+    // `#probe` throws when `authorize` reads the state, and counts that in `#probes`. If the count has risen, ignore
+    // the verdict, even if `authorize` has caught the error.
     if (this.#probes !== probes) {
       this.#stateReaders.add(definition);
       return false;

@@ -1,6 +1,7 @@
 /**
- * The functions in a command's context. They only record the command's requests in its `RunResult`. Each validates as
- * much as it can immediately, because a later error would reach nobody.
+ * The functions in a command's context, such as `send`. They only record the command's requests in its `RunResult`.
+ * Each function validates as much as it can immediately, because an error that occurs later, when the request is
+ * carried out, would reach nobody.
  */
 
 import type { Random } from "../../../shared/env/env.js";
@@ -107,9 +108,9 @@ function provenanceOf(running: MethodRun, type: string, ...name: readonly string
 }
 
 /**
- * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4 tasks store
- * no version and are assumed to have their object's version. So the old tasks would then be mistaken for tasks of the
- * new version.
+ * Warns if this command raises the version of an object that may have pending tasks. Below feature level 4, a task
+ * stores no version, and is assumed to have its object's version. So the pending tasks would be mistaken for tasks of
+ * the new version.
  */
 export function warnOfUnversionedTasks({
   method: { type, definition },

@@ -52,8 +52,8 @@ export interface TaskApplyContext {
   readonly givenUp: GivenUpEffects;
   readonly changeLog?: ChangeLog | undefined;
   /**
-   * Whether unanswered asks are counted, so that an import can tell which objects await a reply. True from feature
-   * level 8 on.
+   * Whether unanswered asks (messages that expect a reply) are counted, so that an import can tell which objects await
+   * a reply. True from feature level 8 on.
    */
   readonly countsAsks: boolean;
   /** The committed time of the shard. */
@@ -148,7 +148,7 @@ export function receive(parts: TaskApplyContext, envelope: Envelope): void {
   parts.tasks.add(envelope, parts.timeMs);
 }
 
-/** Turns the earliest due timers into tasks. */
+/** Turns the earliest due timers into tasks, up to `FIRE_ENTRY_LIMITS`. */
 export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRE_ENTRY_LIMITS.timers)) {
@@ -208,7 +208,8 @@ function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Claim,
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
   else if (attempt === task.attempts + 1 && task.runner === 0) {
-    // A stopped effect has the due time `NEVER_MS`. It is claimed again once its code is corrected, so reset that time.
+    // An effect that was stopped has the due time `NEVER_MS`. It is claimed again once its code is corrected, so move
+    // its due time back to the present.
     tasks.replace(task, { attempts: attempt, runner, dueMs: Math.min(task.dueMs, timeMs) });
   }
 }
@@ -217,8 +218,8 @@ function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: Repor
   const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
-  // Accept the success of an earlier attempt, because the effect has happened. Ignore its failure, which says nothing
-  // about the later attempt.
+  // The report may be about an earlier attempt. Accept a success, because the effect has happened. Ignore a failure,
+  // which says nothing about the later attempt.
   if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
   if (requeuedBy !== undefined) {
     if (task.runner === requeuedBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });

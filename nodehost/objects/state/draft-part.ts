@@ -122,7 +122,10 @@ export class DraftNode implements ProxyHandler<StateContainer> {
     return this.#owner.shown(value, this, key);
   }
 
-  /** Fast `shift`, `unshift` and `splice`, which bypass the proxy's traps: a queue in a state may be long. */
+  /**
+   * Returns a fast `shift`, `unshift` or `splice`, which bypasses the proxy's traps. The built-in methods would call a
+   * trap for each element that they move, and a queue in a state may be long.
+   */
   #fastArrayMethod(key: string | symbol): unknown {
     if (key !== "shift" && key !== "unshift" && key !== "splice") return undefined;
     const part = this;
@@ -138,7 +141,8 @@ export class DraftNode implements ProxyHandler<StateContainer> {
   }
 
   set(_: StateContainer, key: string | symbol, value: unknown, receiver: unknown): boolean {
-    // The write targets another object: one that inherits from this proxy, or an application's proxy around it.
+    // If the receiver is not this proxy, the write targets another object: one that inherits from this proxy, or an
+    // application's proxy around it. Pass the write on to that object.
     if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
     return this.#assign(key, value);
   }

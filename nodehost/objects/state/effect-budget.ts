@@ -1,7 +1,9 @@
 /**
  * Bounds the memory of a shard's unfinished effects, including results whose `done` handler has yet to run. Each object
- * also has its own limit. Above the shard's budget, the largest users are refused first: objects, then effects of one
- * name, and everything only at twice the budget.
+ * also has its own limit. Above the shard's budget, the largest users are refused first. New effects are refused:
+ * - Above the budget, for objects whose effects use much memory.
+ * - Above 1.5 times the budget, also for effect names that use much memory.
+ * - Above twice the budget, for everyone.
  */
 import { LIMITS } from "../../../shared/limits.js";
 
@@ -33,6 +35,7 @@ export interface EffectLimits {
   readonly isTask: boolean;
 }
 
+/** Tracks and bounds the memory that a shard's unfinished effects use: in total, per object, and per effect name. */
 export class EffectBudget {
   /**
    * Memory use per object and per effect name. A numeric key is an object's incarnation, the id under which its effects

@@ -70,6 +70,7 @@ export function lmdbOpener(options: OpenOptions): LmdbOpenFunction {
   return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
 }
 
+/** The tables of one replica, stored in one LMDB. */
 export class DiskStore {
   readonly #lmdb: CheckedLmdb;
   readonly #writer: LmdbWriter;
@@ -166,8 +167,8 @@ export class DiskStore {
 
   /**
    * Commits the changes, and resolves when they are durable. The changes are collected synchronously, during this call,
-   * unless the disk was full. `prepare` is called just before they are collected. Calls must not overlap. A failed call
-   * may be retried.
+   * unless the previous commit found the disk full. `prepare` is called just before they are collected. Calls must not
+   * overlap. A failed call may be retried.
    */
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];

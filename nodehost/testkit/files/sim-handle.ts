@@ -2,6 +2,7 @@
 import type { FileHandle } from "../../../shared/files/port.js";
 import type { SimFile } from "./sim-node.js";
 
+/** The kinds of operations on the simulated disk. "names" covers those that change a directory's entries. */
 export type SimOperationKind = "open" | "read" | "write" | "sync" | "truncate" | "names" | "syncDirectory";
 
 /** The interface through which an open file (`SimHandle`) uses its simulated disk. */
@@ -16,6 +17,7 @@ export interface DiskAccess {
   reserve(blocks: number): void;
 }
 
+/** An open file on the simulated disk. */
 export class SimHandle implements FileHandle {
   readonly #disk: DiskAccess;
   readonly #file: SimFile;

@@ -76,8 +76,9 @@ export function decideAttemptAction(
   if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
-  // A command blocks its host for at most `objectCommandMs`, because a watchdog then terminates the host. After being
-  // blocked, the host may need to find the new leader before it can answer.
+  // Compute when the answer is due. A command blocks its host for at most `objectCommandMs`, because a watchdog then
+  // terminates the host. Add `SILENCE_MS`, because a host that was blocked may need to find the new leader before it
+  // can answer.
   const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + SILENCE_MS;
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
@@ -103,7 +104,7 @@ export interface BlockingCall {
  * host is silent.
  */
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
-  // A call that may have blocked two hosts must not block a third.
+  // If an earlier attempt may have blocked its host and this one does too, stay: the call must not block a third host.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
   // A quick method moves immediately, unless its caller has announced a slow call with a timeout above the default.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;

@@ -3,9 +3,11 @@
  * or from as many shards as fit. The client keeps its position in each shard's change log, so hosts keep no state for a
  * reader.
  *
- * Invariants: every shard has a position before the first change is delivered. A shard is asked only after the reader
- * has asked for the batch, and contributes at most one page to it. Watches on the shards only wake an idle feed: the
- * changes themselves always come from pages.
+ * Invariants:
+ * - The client has a position for every shard before the first change is delivered.
+ * - A shard is asked for a page only after the reader has requested the next batch, and contributes at most one page to
+ *   that batch.
+ * - Watches on the shards only wake an idle feed: the changes themselves always come from pages.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
@@ -242,8 +244,8 @@ export class Feed {
       const { value } = await this.#port.route.call(operationCall(shardId, "changes", request), this.#ended.signal);
       return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
     });
-    // Forget the shards that the keyspace no longer has. The new shard may be the child of a split, which starts from
-    // the parent's position without the parent's backlog.
+    // Forget the feeds of shards that the keyspace no longer has, such as the parent of a split. A child of that split
+    // starts from the parent's position, without the backlog that the parent's feed has collected (shard-feed.ts).
     const current = new Set(this.#shards.map((shard) => shard.shardId));
     for (const known of this.#shardFeeds.keys()) if (!current.has(known)) this.#shardFeeds.delete(known);
     this.#shardFeeds.set(shardId, feed);

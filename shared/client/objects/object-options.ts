@@ -60,9 +60,9 @@ export function checkHandleOptions(options: HandleOptions): HandleOptions {
 }
 
 /**
- * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, even if the option is present
- * with the value undefined. Otherwise `{ caller: user?.name }` would give a visitor without a login the permissions of
- * the server.
+ * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT for an invalid value, which
+ * includes an option that is present with the value undefined. Otherwise `{ caller: user?.name }` would give a visitor
+ * without a login the permissions of the server.
  */
 export function readCallerOption(options: unknown): string | undefined {
   if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;

@@ -2,7 +2,8 @@
  * A watched query of a ShardClient. It continues with another replica when the current replica ends the watch, or when
  * its host stops responding.
  *
- * Invariant: a reader never gets an older value than before. Each new watch sends the log index of the last value.
+ * Invariant: a reader never gets an older value than before. To ensure that, each new watch sends the log index of the
+ * last value to its replica.
  */
 
 import { pause } from "../../env/env.js";
@@ -32,9 +33,9 @@ export interface WatchCalls {
 }
 
 /**
- * After its host fell silent, a watch keeps trying to reopen for this long before it fails, whatever its timeout. The
- * outage may be in the client's own network. If the watch had stayed on its connection, gRPC's keepalive would have
- * kept that connection open equally long.
+ * After its host fell silent, a watch keeps trying to reopen for this long before it fails, whatever its timeout,
+ * because the outage may be in the client's own network. The value is the time for which gRPC's keepalive would have
+ * kept the connection open, if the watch had stayed on it.
  */
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
@@ -56,7 +57,8 @@ export async function* watchShard({ env, open, again }: WatchCalls, signal?: Abo
     } catch (error) {
       if (isAborted()) return;
       if (!isOpError(error) || !again(error) || (error.code === "DL_ERR_CLOSED" && watch === undefined)) throw error;
-      // If `open` itself failed, it has already tried all hosts, so give up unless an outage is being waited out.
+      // If `open` itself failed, it has already tried all hosts. So give up, unless a host fell silent less than
+      // `OUTAGE_MS` ago.
       if (watch === undefined && env.now() >= outageEndMs) throw error;
       if (watch !== undefined && error instanceof SilentHostError) outageEndMs = env.now() + OUTAGE_MS;
     } finally {

@@ -22,9 +22,9 @@ const MARK_BYTES = 16 * 1024;
 const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /**
- * The window (the limit on unacknowledged bytes) is its minimum plus the bytes that the link has recently delivered in
- * about this time. A full window therefore takes about this long to drain, which is how long the answer to a call waits
- * behind other bytes in flight.
+ * The window (the limit on unacknowledged bytes) is `WINDOW_BYTES_MIN` plus the bytes that the link has delivered in
+ * about the last `WINDOW_MS`. A full window therefore takes about this long to drain. That is also how long the answer
+ * to a call waits behind other bytes in flight.
  */
 const WINDOW_MS = 1_000;
 /**

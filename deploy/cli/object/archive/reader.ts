@@ -172,8 +172,8 @@ export class ArchiveReader {
       } finally {
         closeSync(file);
       }
-      // The last file needs no proper end while it is open, because a crash may leave any bytes after its last
-      // checkpoint.
+      // A finished file must close with an end line. The last file need not while it is open, because a crash may leave
+      // any bytes after its last checkpoint.
       if (isEnded || (isOpen && number === count)) continue;
       throw damaged(
         `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${soundLines + 1}`,
