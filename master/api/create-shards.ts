@@ -73,8 +73,8 @@ export interface CreateReply {
 export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
-  // A repeated call commits nothing for existing shards, and is answered from this master's copy of shard 0. So that
-  // copy must be current.
+  // A repeated call commits nothing for existing shards, and is answered from this master's replica of shard 0.
+  // Therefore that replica must catch up first.
   if (first !== undefined) await master.store.catchUp();
   const members = withDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));

@@ -45,8 +45,8 @@ interface Exported {
 
 /**
  * Plans the restore of each shard, and starts it unless this is a dry run. Rejects with DL_ERR_INVALID_ARGUMENT if the
- * directory cannot be used. For explicitly named shards also with the errors of `planRestore`, and with those of
- * reading an export.
+ * directory cannot be used. If the request names its shards, it also rejects with the errors of `planRestore` and of
+ * reading an export. Otherwise a shard with such an error is skipped.
  */
 export async function restoreShards(context: AdminContext, plan: Plan, request: RestoreRequest) {
   const { env, master } = context;

@@ -272,8 +272,8 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
     });
-    // Without pins, the shards run a custom state machine. Each was exported at its own moment, so the keyspace is not
-    // listed as consistent.
+    // No pins means that the shards run a custom state machine. Each shard was then exported at its own moment, so the
+    // keyspace is not listed as consistent.
     if (cut.pins.size === 0) return entries;
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
     else if (attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);

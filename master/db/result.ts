@@ -10,7 +10,7 @@ export interface CommandResult {
   readonly detail: string;
 }
 
-/** Has the same structure as the Result of a NodeHost state machine. */
+/** A `CommandResult` encoded as bytes. It has the same structure as the `Result` of a NodeHost state machine. */
 export interface EncodedCommandResult {
   readonly value: number;
   readonly data: Uint8Array;

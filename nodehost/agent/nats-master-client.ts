@@ -1,7 +1,7 @@
 /**
- * The default master client. It sends reports as requests over NATS; the leading master replies with requests for the
- * host. Masters also publish requests to the host's own subject. All messages are idempotent and delivered at least
- * once, so a lost one costs one report interval.
+ * The default master client. It sends each report as a NATS request, and the leading master's reply contains its
+ * requests for the host. Masters also publish such requests to the host's own subject. All messages are idempotent and
+ * delivered at least once, so a lost message costs one report interval.
  */
 import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
 import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
@@ -62,8 +62,8 @@ const ASK_AFTER_FAILURES = 4;
 
 /**
  * A host moves to another NATS server when it has heard no master for this many report intervals. Masters wait several
- * times as long before they change servers (master/loop/self-watch.ts), so that the hosts find them before they move
- * too.
+ * times as long before they change servers (master/loop/self-watch.ts), so that the hosts find the masters before the
+ * masters move too.
  */
 const MOVE_AFTER_INTERVALS = 1.5;
 const MOVE_AFTER_MS_MIN = 1_000;
@@ -176,8 +176,8 @@ export class NatsMasterClient implements IMasterClient {
     try {
       return await this.#report(info, timeoutMs, whole);
     } catch (error) {
-      // Nobody subscribes to delta reports, which contain only the changes. So either the masters run an earlier
-      // version, or no master runs. Try a full report.
+      // DL_ERR_UNREACHABLE means that nobody subscribes to delta reports, which contain only the changes. So either the
+      // masters run an earlier version, or no master runs. Try a full report.
       if (whole || !isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") throw error;
       this.#sequence -= 1;
       return await this.#report(info, timeoutMs, true);

@@ -52,8 +52,8 @@ export interface MasterClientHost {
   /** Passes a part of the registry to the host, for clients that ask the host for the locations of shards. */
   learnRegistry(view: RegistryView): void;
   /**
-   * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is the time at which the request was
-   * sent, on the monotonic clock of this host (`env.now()`).
+   * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is when this host sent the request
+   * that the masters answered with that time, on the monotonic clock of this host (`env.now()`).
    */
   learnTime?(timeMs: number, askedMs: number): void;
   /**

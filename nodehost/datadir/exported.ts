@@ -12,6 +12,7 @@ import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/ty
 import type { MachineKind } from "../logdb/port.js";
 import { writeDurably } from "./host-dir.js";
 
+/** The name of the file that holds an export's snapshot. */
 export const EXPORTED_SNAPSHOT = "snapshot.dls";
 /** The name of the file that holds an export's `ExportDescription`. */
 export const EXPORTED_DESCRIPTION = "export.json";

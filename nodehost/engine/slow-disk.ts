@@ -130,9 +130,9 @@ export class SlowDiskMonitor {
       return [];
     }
     const all = [...replicas];
-    // `#faster` is determined once, when the append has run for half of `#slowAfterMs`. If this process was stalled and
-    // missed that moment, no host is known to be faster. If the append hangs, any host that is ahead at a later check
-    // will do.
+    // `#faster` is normally determined once, when the append has run for half of `#slowAfterMs`. If this process was
+    // stalled and missed that moment, no host is known to be faster. If the append hangs, any host that is ahead at a
+    // later check will do.
     const hangs = ageMs > HANG_FACTOR * this.#slowAfterMs;
     if (hangs) this.#faster = hostsAhead(all, 0);
     else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all, 1 / 2) : new Set();

@@ -41,6 +41,7 @@ import type {
   TunableRaftConfig,
 } from "./types.js";
 
+/** The Raft core of one replica. `RaftCore` describes its contract. */
 export class Raft implements RaftCore {
   /**
    * The state, either complete or packed into a compact form while the shard is quiesced (row.ts). Methods that handle

@@ -1,6 +1,7 @@
 /**
- * Changes of term, vote and role; no other file writes these fields. Terms never decrease (R6), a replica votes at most
- * once per term (R10), and a new term cancels the pending votes and acknowledgements of the old one.
+ * Changes of term, vote and role; no other file writes these fields. Terms never decrease (simulator invariant R6), a
+ * replica votes at most once per term (R10), and a new term cancels the pending votes and acknowledgements of the old
+ * one.
  */
 
 import { LazyMap } from "../../shared/lazy-map.js";
@@ -27,8 +28,9 @@ export function resetElectionTimer(s: RaftState, extraMs = 0): void {
 
 /**
  * Schedules an early retry of a campaign that was rejected with a newer term. If that term has a leader, its heartbeat
- * arrives before the retry. Waiting a whole election timeout instead might never succeed: a member that cannot win, and
- * does not use pre-vote, may raise the term more often than once per election timeout (P17).
+ * arrives before the retry. A retry after a whole election timeout might never succeed: a member that cannot win, and
+ * does not use pre-vote, may raise the term more often than once per election timeout (P17 in
+ * docs/internals/pitfalls.md).
  */
 export function scheduleCampaignRetry(s: RaftState): void {
   s.electionDeadlineMs = s.nowMs + s.config.heartbeatIntervalMs * (1 + s.random());
@@ -57,9 +59,10 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
 }
 
 /**
- * Makes this replica a follower of `leaderId` (0 = unknown) in `term`. A replica that already is a follower keeps its
- * election deadline. It may refuse its vote to the candidate that raised the term, and such a candidate must not
- * postpone this replica's own campaign.
+ * Makes this replica a follower of `leaderId` (0 = unknown) in `term`.
+ *
+ * A replica that already is a follower keeps its election deadline. The term may have been raised by a candidate to
+ * which this replica refuses its vote, and such a candidate must not postpone this replica's own campaign.
  */
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
   const wasTransferring = isTransferring(s);

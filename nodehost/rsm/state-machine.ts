@@ -47,7 +47,8 @@ export type SnapshotSource = AsyncIterable<Uint8Array>;
 export interface SnapshotFiles {
   /**
    * Copies the file at `path`, which must not change until the promise resolves. `fileId` is unique within a snapshot;
-   * `metadata` (at most 4 KiB) is returned with the file at recovery. DL_ERR_INVALID_ARGUMENT, DL_ERR_DISK_FULL.
+   * `metadata` (at most 4 KiB) is returned with the file at recovery. Rejects with DL_ERR_INVALID_ARGUMENT or
+   * DL_ERR_DISK_FULL.
    */
   addFile(fileId: number, path: string, metadata?: Uint8Array): Promise<void>;
 }
@@ -177,7 +178,8 @@ export interface OnDiskStateMachine {
   open(signal: AbortSignal): Promise<number>;
   /**
    * Returns one result per entry, in order. May leave durability to `sync`. On a full disk it must fail with ENOSPC,
-   * EDQUOT or DL_ERR_DISK_FULL: the state machine is then closed, and a new one is opened until there is space.
+   * EDQUOT or DL_ERR_DISK_FULL. The state machine is then closed and a new one is opened, which repeats until there is
+   * space.
    */
   update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
   /** As in StateMachine. May run during `update`, `sync` and `saveSnapshot`. */

@@ -1,8 +1,8 @@
 /**
  * Interfaces of the state machine manager of one replica (implemented by `Rsm`) and of the snapshot store.
  *
- * The manager owns the state machine, the applied membership, and the order of apply, save and restore. It knows
- * nothing of Raft, logs or networks; storage comes through `SnapshotStore`.
+ * The manager owns the state machine and the applied membership, and decides in which order entries are applied and
+ * snapshots are saved and restored. It knows nothing of Raft, logs or networks; storage comes through `SnapshotStore`.
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";

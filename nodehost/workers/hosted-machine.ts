@@ -47,7 +47,10 @@ export class WorkerStateMachineRunner {
     return this.#parts.machine.machine.getHash !== undefined;
   }
 
-  /** Serves one request of the host. The state machine is called synchronously, before any `await`. */
+  /**
+   * Serves one request of the host. The state machine is called synchronously, before any `await`, because the thread
+   * records which state machine is running only until the first `await`.
+   */
   async serve(request: StateMachineRequest, signal: AbortSignal): Promise<Answer> {
     const { kind, machine } = this.#parts.machine;
     switch (request.to) {

@@ -40,7 +40,7 @@ export class StateMachineThreadPool {
     return this.#threads.size;
   }
 
-  /** Returns the thread for the next state machine, which must call `enter` on it immediately. */
+  /** Returns the thread for the next state machine. The caller must call the thread's `enter` immediately. */
   choose(): StateMachineThread {
     const [emptiest] = [...this.#threads].sort((a, b) => a.size - b.size);
     if (emptiest !== undefined && this.#threads.size >= this.#options.threadsMax) return emptiest;

@@ -111,8 +111,8 @@ export function text(expected: string) {
 }
 
 /**
- * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks, which are
- * left over from reading a file.
+ * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks. A line
+ * break is refused as a leftover from reading the secret from a file.
  */
 export function secret(expected: string) {
   return z

@@ -21,6 +21,7 @@ export const FLAG_BLOCK_METADATA = 2;
 export const FLAGS_OFFSET = 9;
 /** A bit of an entry's flags: the entry has an explicit request key. */
 export const FLAG_ENTRY_KEY = 1;
+/** A bit of an entry's flags: the entry has the fields of a client session. */
 export const FLAG_ENTRY_SESSION = 2;
 
 /**
@@ -91,7 +92,7 @@ function checkEmpty(view: DataView, at: number, ordinal: number): void {
 
 /**
  * Validates the optional fields of an entry: its request key and its session. Decoding throws for an invalid integer,
- * so they are decoded once here, because later readers must not throw.
+ * and later readers must not throw. So the fields are decoded once here, and the values are discarded.
  */
 function checkExplicit(view: DataView, at: number, ordinal: number): void {
   const flags = view.getUint8(at + 5);

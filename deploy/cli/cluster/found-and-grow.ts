@@ -112,7 +112,7 @@ function settingsOf(flags: ClusterFlags, configPath: string | undefined): Loaded
   const listed =
     masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);
   const [first] = (listed === undefined ? undefined : parseMasterList(listed)) ?? [];
-  // Use the first machine's name, so that its certificate is the one that is loaded.
+  // Set `host` to the name of the first master's machine, so that the certificate of that machine is loaded.
   const host = first === undefined ? undefined : machineOf(first);
   return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
 }
@@ -163,8 +163,8 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
 
 /**
  * Records in the directory `data` the request to create (found) a deployment. This also works if `drumline serve` was
- * started on this directory first, and is waiting. That process holds the directory's lock, but it has already written
- * serve.json, so the lock is not needed.
+ * started on this directory first, and is waiting. That process holds the directory's lock. But the lock is needed here
+ * only to write serve.json, which that process has already written.
  */
 async function found({ data, first }: Order, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {

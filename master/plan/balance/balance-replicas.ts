@@ -78,8 +78,8 @@ export function* balanceReplicas(
 
 /**
  * Returns why replica balancing must wait, or undefined if it may run. No replica moves while a host with members is
- * missing, because the host's return would undo the moves. That wait ends when the host is down: its replicas are then
- * either replaced, or cannot be replaced.
+ * missing, because the host's return would undo the moves. That wait ends when the host counts as down, because its
+ * replicas then either get replaced, or cannot be replaced.
  */
 function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefined {
   if (isBusy) return { kind: "repairs" };
@@ -157,8 +157,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     const cost = spreadCost(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
-    // The only better host may already have a non-voting member. That member then becomes the voter, and a repair adds
-    // a new non-voting member elsewhere.
+    // Try a new host first, and then the host of a non-voting member, which may be the only better host. That member
+    // then becomes the voter, and a repair adds a new non-voting member elsewhere.
     for (const place of [
       "place" in placement ? placement.place : undefined,
       chooseNonVoterToPromote(ctx, facts, oldMember),

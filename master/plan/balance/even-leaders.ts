@@ -105,10 +105,12 @@ class ChainSearch {
   }
 
   /**
-   * Removes the hosts from `donors` from which a search would fail too. Call it only after a search without a length
-   * limit has failed. A host that this search has reached has at most as many leaders as the start host, and can reach
-   * only hosts that this search has tried already. So a search from there is hopeless, unless a chain can return to
-   * that host.
+   * Removes from `donors` the hosts from which a search would fail too. Call it only after a search without a length
+   * limit has failed.
+   *
+   * A host that this search has reached has at most as many leaders as the start host, and can reach only hosts that
+   * this search has tried already. So a search from there is hopeless. The exception is a host to which a chain can
+   * return (`#givers`), which therefore stays in `donors`.
    */
   dropHopeless(donors: Set<HostId>): void {
     for (const hostId of this.#reached.get(this.#tally)?.keys() ?? []) {

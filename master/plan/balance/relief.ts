@@ -3,9 +3,9 @@
  * before these hosts start to refuse writes. The code calls this relief.
  *
  * Unlike balancing, relief does not wait until all hosts have been healthy for a while, nor for dead hosts, nor for
- * repairs that find no host. It moves only replicas that free the scarce resource, only as many as are needed, and
- * never to a worse spread. It moves a shard only if all of its members are live, because its quorum would otherwise
- * depend on the new member.
+ * repairs that find no host. It moves only replicas that free the scarce resource, and only as many as are needed. A
+ * move never worsens the shard's spread over failure domains. Relief moves a shard only if all of its members are live,
+ * because the shard's quorum would otherwise depend on the new member.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";

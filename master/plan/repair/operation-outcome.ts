@@ -30,8 +30,8 @@ export function outcomeWithWaits(doing: string, ...waits: readonly Wait[]): Oper
 }
 
 /**
- * An operation that the shard needs. Within the limits, operations are opened first for the shards that are closest to
- * losing their quorum.
+ * An operation that the shard needs. The number of concurrent operations is limited, so they are opened first for the
+ * shards that are closest to losing their quorum.
  */
 export interface WantedOperation {
   readonly kind: OperationKind;

@@ -46,7 +46,10 @@ export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   handOver: "thawing the new shards, and retiring the old one",
 };
 
-/** After this many failed operations in a row, the shard's leader, which sends the snapshots, may be the cause too. */
+/**
+ * After this many failed operations in a row, the shard's leader is suspected as the cause too, because it sends the
+ * snapshots. `changeSender` then tries to transfer the leadership.
+ */
 const SENDER_FAILURES = 2;
 
 interface RunningOperation {

@@ -265,8 +265,9 @@ function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: Member
 }
 
 /**
- * Classifies a member on a silent host. Normally a host is down only if a shard leader cannot reach it either. Without
- * a leader, the operator's request for the recovery replaces that confirmation.
+ * Classifies a member on a silent host. Normally a silent host counts as down only if a shard leader confirms that it
+ * cannot reach the host either. This shard has no leader, so the operator's request for the recovery takes the place of
+ * that confirmation.
  */
 function statusOfSilent(
   ctx: PlanContext,

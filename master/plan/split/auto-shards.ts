@@ -113,7 +113,7 @@ export function largeShardWarnings(view: PlanView): { readonly count: number; re
   return [...view.db.keyspaces.values()].flatMap((keyspace) => {
     const { name, spec, isCopy, ranges } = keyspace;
     if (isCopy === true || ranges.length >= SHARDS_MAX) return [];
-    // Only shards of objects report items, and only they can be split.
+    // Only shards of objects can be split. They are recognized by `load.items`, which no other shard reports.
     const large = forSize(ctx, keyspace, partsOf(ctx, keyspace)).filter(
       ({ part, obstacle }) =>
         part.weight >= LARGE_BYTES &&

@@ -1,12 +1,12 @@
 /**
  * Decides when `authorize` is asked, and on which state.
  *
- * An `authorize` that does not use the state is called once, when the call arrives, before any read or queue. One that
- * uses the state is called in the same synchronous step that runs the command or makes the answer, on the state of that
- * step.
+ * An `authorize` that does not use the state is called once, when the call arrives, before the call waits for a read or
+ * in a queue. An `authorize` that uses the state is called in the same synchronous step that runs the command or makes
+ * the answer, on the state of that step.
  *
- * Invariants: a refusal writes nothing to the log. A refusal that depends on the state rests on a linearizable read, or
- * on the state that a watch has reached.
+ * Invariants: a refusal writes nothing to the log. A refusal that depends on the state is based on a linearizable read,
+ * or on the state that a watch has reached.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";

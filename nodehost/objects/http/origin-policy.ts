@@ -43,7 +43,8 @@ export class OriginPolicy {
       const expected = `expected none, that of ${host}, or one in the setting objectsOrigins`;
       throw new HttpError(403, `Origin is ${origin}, ${expected}: foreign pages may not call`);
     }
-    // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
+    // Skip the check of the host name with TLS: the browser has then checked the name against the certificate, which
+    // prevents DNS rebinding.
     if (host === this.#lastOwn || "encrypted" in request.socket) return;
     if (isAllowedHostName(host, this.#names)) {
       this.#lastOwn = host;
@@ -55,8 +56,8 @@ export class OriginPolicy {
 }
 
 /**
- * Answers a CORS preflight from an allowed origin, or returns false for any other request. Browsers send preflights
- * without credentials.
+ * Answers a CORS preflight from an allowed origin, or returns false for any other request. Call it before
+ * authentication, because browsers send preflights without credentials.
  */
 export function answerPreflight({ method, headers }: IncomingMessage, response: ServerResponse): boolean {
   if (method !== "OPTIONS" || !response.hasHeader("access-control-allow-origin")) return false;

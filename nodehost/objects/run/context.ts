@@ -32,8 +32,8 @@ const NOTHING = new Uint8Array(0);
  */
 const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 /**
- * Encoding stops at this size, before it costs much memory. The changes of a state that is within its limit are
- * smaller.
+ * Encoding stops at this size, before it costs much memory. This does not affect a state that is within its size limit,
+ * because the encoded changes of such a state are smaller.
  */
 export const ENCODER_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
@@ -179,7 +179,10 @@ function warnOfDelay({ method, subject, warnings }: MethodRun, what: string, tim
   );
 }
 
-/** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Checks the time of an alarm, and returns it rounded up. Returns null, which means no alarm, for undefined. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function checkAlarmTime(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
   if (timeMs === undefined) return null;
   if (alarm === undefined) throw invalid(`wakeAt needs a function alarm in the definition of ${name}`);
@@ -320,9 +323,9 @@ function addTaskChange(
 }
 
 /**
- * True if an overdue timer of an expired object sets a next timer for a time before the expiry. The next timer keeps
- * its time in the past instead of being moved to now. If the first timer had run on time, the next one would have run
- * before the expiry.
+ * True if an overdue timer of an expired object sets a next timer for a time before the expiry. The next timer then
+ * keeps its time in the past instead of being moved to now. The reason is that it would have run before the expiry if
+ * the first timer had run on time.
  */
 function isBeforeExpiry({ invocation, subject }: MethodRun, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;

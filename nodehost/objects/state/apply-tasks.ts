@@ -156,15 +156,17 @@ export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
       parts.tasks.add({ kind, type, key, name, args, provenance, incarnation, label }, dueMs);
-    // The label must not count, or a replay of an existing log would fire fewer timers than its first run did.
+    // Leave the label out of the size. Existing logs were applied without it, so counting it would make a replay of
+    // such a log fire fewer timers than its first run did.
     bytes += taskSizeBytes({ key, args });
     if (bytes >= FIRE_ENTRY_LIMITS.bytes) return;
   }
 }
 
 /**
- * Retries, stops or drops tasks and removes objects, for an operator or a restarted host. An object that waits for a
- * dropped ask or effect gets a failure. Returns the number of tasks that were not found.
+ * Retries, stops or drops tasks, and removes objects, at the request of an operator or a restarted host. If an object
+ * waits for a dropped effect, or for the reply to a dropped message (an ask), it gets a failure. Returns the number of
+ * tasks that were not found.
  */
 export function applyRepair(
   parts: TaskApplyContext,

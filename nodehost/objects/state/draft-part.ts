@@ -1,6 +1,7 @@
 /**
- * The proxy of one object or array of a draft (draft.ts). It reads the original until the first change, and a shallow
- * copy from then on. A change that no state can hold throws a `Mistake` with its path.
+ * The proxy of one object or array of a draft, which is the state as a running method sees it (draft.ts). The proxy
+ * reads the original until the first change, and a shallow copy from then on. A change that no state can hold throws a
+ * `Mistake` that names the path of the change.
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";

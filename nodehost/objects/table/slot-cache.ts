@@ -128,7 +128,8 @@ export class SlotCache {
     const isKept =
       wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
     if (isKept) this.#kept.push(slot, slot.weigh());
-    // A few bytes can decode to a large tree, so count at least the average size of the kept slots.
+    // `roughBytes` may be far too low, because a few bytes can decode to a large tree. So count at least the average
+    // size of the slots in the main cache.
     else trial.push(slot, Math.max(roughBytes, Math.floor(this.#kept.bytes / Math.max(1, this.#kept.length))));
     for (let oldest = trial.oldest; oldest !== undefined && oldest !== slot; oldest = trial.oldest) {
       if (trial.length <= TRIAL.slots && trial.bytes <= TRIAL.share * this.bytesMax) break;
@@ -186,8 +187,9 @@ export class SlotCache {
   }
 
   /**
-   * True if the key was seen recently. Also remembers the key. A slot whose `bytes` is already set was in the cache
-   * before, and only left it to be changed. Its return does not count as a second use.
+   * True if the key was seen recently. Also remembers the key. Returns false for a slot whose `bytes` is already set:
+   * that slot was in the cache before and only left it to be changed, so adding it again does not count as a second use
+   * of the key.
    */
   #wasSeenRecently({ key, bytes }: CachedSlot): boolean {
     if (bytes > 0) return false;

@@ -104,7 +104,7 @@ export interface BlockingCall {
  * host is silent.
  */
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
-  // If an earlier attempt may have blocked its host and this one does too, stay: the call must not block a third host.
+  // A call that may have blocked two hosts (one in an earlier attempt, and now this one) must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
   // A quick method moves immediately, unless its caller has announced a slow call with a timeout above the default.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;

@@ -41,7 +41,7 @@ const CONCURRENT_SHARDS = 16;
 const BATCH_BYTES = 1024 * 1024;
 /**
  * The heap limit for the backlogs of all shards together. A backlog lists the undelivered changes of one shard
- * (shard-feed.ts). A longer backlog is collected and delivered in several parts.
+ * (shard-feed.ts). A backlog that exceeds its shard's share of this limit is collected and delivered in several parts.
  */
 const BACKLOG_BYTES = 48 * 1024 * 1024;
 /**
@@ -179,7 +179,7 @@ export class Feed {
     const changes: RecordChange[] = [];
     const batchOf = ({ shardId }: FeedShard): number => this.#lastPages.get(shardId)?.batch ?? 0;
     // The shards that have contributed to this batch. They are compared by slot range and not by id, because a shard
-    // may be split after it has answered.
+    // may be split after it has answered, and its children must not contribute to the same batch again.
     const answered: FeedShard[] = [];
     const isOpen = (shard: FeedShard): boolean =>
       batchOf(shard) < batch &&
@@ -209,8 +209,8 @@ export class Feed {
 
   /**
    * Gives each child of a split its parent's position in the change log. Positions are keyed by a shard's first slot,
-   * which the lower child shares with the parent. So the position must be copied before a page of the lower child
-   * overwrites it.
+   * which the lower child shares with the parent. So the position must be copied to the upper child before a page of
+   * the lower child overwrites it.
    */
   #inheritPositions(): void {
     for (const { firstSlot } of this.#shards) {
@@ -276,8 +276,8 @@ export class Feed {
   }
 
   /**
-   * Watches one shard, and wakes the feed when that shard has changes. The watch stays open until then, so a busy shard
-   * does not cause the watches of the other shards to be reopened.
+   * Watches one shard, and wakes the feed when that shard has changes. The watch stays open until then, even if another
+   * shard wakes the feed first. So a busy shard does not cause the watches of the other shards to be reopened.
    */
   async #watch({ shardId, firstSlot }: FeedShard): Promise<void> {
     const args = defined(this.#positions.get(firstSlot), "the position in a shard that was read");
@@ -288,7 +288,8 @@ export class Feed {
         if (!isBytes(value) || value[0] !== 0) break;
       }
     } catch {
-      // If the shard has failed, the next page throws the reason. If only watches fail, the feed polls slowly.
+      // Ignore the error. If the shard has failed, reading its next page throws the reason. If only watches fail, this
+      // pause makes the feed poll slowly.
       await this.#port.sleep?.(IDLE_CHECK_MS, this.#ended.signal);
     }
     this.#watched.delete(shardId);
