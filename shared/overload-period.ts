@@ -9,7 +9,10 @@ export class OverloadPeriod {
   #timeoutMs = 0;
   #endMs = 0;
 
-  /** `timeouts` is the length of the period after the last rejection, as a multiple of the rejected call's timeout. */
+  /**
+   * `timeouts` is the length of the period after the last rejection, as a multiple of the rejected call's timeout. For
+   * example, with 2, the period ends 10 s after the rejection of a call whose timeout is 5 s.
+   */
   constructor(timeouts: number) {
     this.#timeouts = timeouts;
   }

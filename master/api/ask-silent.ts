@@ -1,6 +1,6 @@
 /**
- * Asks silent hosts whether they are alive. This precedes every request that gives up replicas because their hosts are
- * silent.
+ * Asks silent hosts whether they are alive. This is done before every admin request that gives up replicas because
+ * their hosts are silent.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";

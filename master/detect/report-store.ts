@@ -133,9 +133,10 @@ export class ReportStore implements ReportView {
   readonly #known: (shardId: ShardId) => ShardRecordParts | undefined;
 
   /**
-   * If a leader has not heard from a member for longer than `reportIntervalMs`, `takeChanged` reports its shard as
-   * changed. `known` looks up a shard's record in shard 0. It only serves to save memory: where a report equals the
-   * record, the store keeps the record's objects instead of the report's.
+   * `reportIntervalMs`: if a leader has not heard from a member for longer than this, `takeChanged` reports the shard
+   * as changed.
+   * `known` looks up a shard's record in shard 0. It only serves to save memory: where a report equals the record, the
+   * store keeps the record's objects instead of the report's.
    */
   constructor(reportIntervalMs: number, known: (shardId: ShardId) => ShardRecordParts | undefined = () => undefined) {
     this.#heardMs = reportIntervalMs;

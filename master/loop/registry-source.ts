@@ -89,8 +89,9 @@ export class Registry {
   }
 
   /**
-   * Returns the shards whose changes are published immediately. They include all new shards, because the creation of a
-   * shard is an operation.
+   * Returns the shards whose changes are published immediately: those with an open or recent operation, those of
+   * changed keyspaces, and those of new splits. They include all new shards, because the creation of a shard is an
+   * operation.
    */
   #shardNews(db: MasterView): ShardId[] {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));

@@ -37,8 +37,9 @@ const PROBE_INTERVAL_MS = 500;
  */
 const MOVE_AFTER_PROBES = 3;
 /**
- * A master that hears no hosts of other machines switches to another NATS server after this many report intervals. That
- * is long enough for the hosts to try the other servers first, and to find this master before it switches.
+ * A master that hears no hosts of other machines switches to another NATS server after this many report intervals. The
+ * hosts switch servers too. The wait is long enough for them to try the other servers first, and to find this master
+ * before it switches.
  */
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;
@@ -108,7 +109,8 @@ export class MasterSelfMonitor {
         this.#probesOut += 1;
       } catch (error) {
         this.#probesOut = 0;
-        // The bus is not connected. The detector already learns that from the bus status.
+        // An OpError means that the bus is not connected. It is ignored, because the detector already learns that from
+        // the bus status.
         if (!isOpError(error)) throw error;
       }
     }

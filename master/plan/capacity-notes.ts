@@ -16,7 +16,10 @@ import type { Plan, PlanView } from "./types.js";
 import { reliefObstaclesText } from "./wait-text.js";
 
 const NAMED_MAX = 5;
-/** The forecast simulates the loss of this many machines, starting with those that hold the most data. */
+/**
+ * The capacity forecast simulates the loss of one machine at a time. It tries this many machines, starting with those
+ * that hold the most data.
+ */
 const TRIED_MAX = 8;
 const TEXTS = {
   disk: { one: "on its disk", many: "on their disks", remedy: "add a host, or enlarge the disks" },

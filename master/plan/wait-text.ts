@@ -1,6 +1,7 @@
 /**
- * Turns the planner's waits (waits.ts) into sentences. They are used in views, events, refusals of admin requests, and
- * notes in the history of an operation. No rule of the planner depends on them.
+ * Turns the planner's waits, its reasons for not acting yet (waits.ts), into sentences. The sentences are used in
+ * views, events, refusals of admin requests, and notes in the history of an operation. No rule of the planner depends
+ * on their wording.
  */
 
 import { pluralize } from "../../shared/text/count.js";

@@ -86,7 +86,10 @@ export class Readiness {
     this.#check();
   }
 
-  /** One line for each replica and peer that the host waits for, replicas that cannot start first. Empty if ready. */
+  /**
+   * One line for each replica and peer that the host waits for. Replicas that cannot start are listed first. Empty if
+   * the host is ready.
+   */
   get why(): string {
     return this.#why;
   }
@@ -195,8 +198,9 @@ export class Readiness {
     const quorum = quorumSize(replica.raft.membership);
     const stopped = states.filter((state) => state === "stopped").length;
     // Do not wait if no leader can exist. When a whole cluster starts, the stopped peers may be started only after this
-    // host is ready. A replica that may not take part in Raft yet at its first start (`hold`) may need an answer from
-    // every member. For such a replica, a single stopped peer is enough to end the wait.
+    // host is ready, so waiting would be a deadlock.
+    // At its first start, a replica may be kept out of Raft until its identity is checked (`hold`). That check may need
+    // an answer from every member, so for such a replica a single stopped peer is enough to end the wait.
     if (1 + peers.length - stopped < quorum || (stopped > 0 && replica.hold !== "")) return 0;
     const running = states.filter((state) => state !== "stopped" && state !== "silent").length;
     const isCutOffFromLeader = running >= quorum && peers.some((peer) => this.#isOneWay(peer));

@@ -25,10 +25,10 @@ export class AbandonedStateMachines {
   }
 
   /**
-   * Closes the replica's state machine, and resolves when it is closed or abandoned. To abandon it means to stop
-   * waiting for its running update. That happens only if it is stalled, or if waiting would delay a request of the
-   * masters. Otherwise this method waits, because an application that stops a replica itself may rely on a long update
-   * being finished.
+   * Closes the replica's state machine, and resolves when it is closed or abandoned. To abandon a state machine means
+   * to stop waiting for its running update. That happens only if the state machine is stalled, or if waiting would
+   * delay a request of the masters. Otherwise this method waits, because an application that stops a replica itself may
+   * rely on a long update being finished.
    */
   async close(replica: Replica): Promise<void> {
     const { shardId, replicaId, rsm, isStalled, config } = replica;
@@ -61,7 +61,8 @@ export class AbandonedStateMachines {
   }
 
   /**
-   * Allows the replica's directory to be used again. Call this when it was deleted, or its state machine has closed.
+   * Allows the replica's directory to be used again. Call this when the directory was deleted, or the replica's state
+   * machine has closed.
    */
   forget(key: ReplicaKey): void {
     this.#onDisk.delete(keyOf(key));

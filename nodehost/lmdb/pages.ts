@@ -14,7 +14,7 @@ export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePag
 /** The number at `META.magic` that identifies an LMDB file. */
 export const MAGIC = 0xbeefc0de;
 const PAGE_NUMBER_BYTES = 6;
-/** The greatest depth of a B-tree that is followed. */
+/** The greatest B-tree depth that the code which reads LMDB's pages directly will descend to. */
 export const DEPTH_MAX = 32;
 
 /** A value that is stored in overflow pages. `first` is the number of its first page. */

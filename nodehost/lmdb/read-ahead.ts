@@ -35,8 +35,8 @@ class ReadAhead {
   readonly #closed = new AbortController();
   #next: Promise<number> | undefined;
   /**
-   * The number of records that have been loaded. `#safe` excludes the newest window (group of pages), and `#read`
-   * includes it.
+   * `#read` is the number of records that have been loaded. `#safe` is the same number without the newest window (group
+   * of pages). A scan that reaches `#safe` waits for the next window.
    */
   #safe = 0;
   #read = 0;

@@ -57,6 +57,7 @@ export function handleLeaseAsk(s: RaftState, m: LeaseAskMessage): void {
   send(s, { type: MessageType.LeaseGrant, shardId, from, to: m.from, term, lineage, round, promiseMs });
 }
 
+/** Extends the lease that the leader has from this peer. The promised time is counted from when the leader asked. */
 export function handleLeaseGrant(s: RaftState, m: LeaseGrantMessage): void {
   const peer = s.peers.get(m.from);
   const askedMs = s.leaseAsked.get(m.round);

@@ -15,6 +15,7 @@ import type { DiskSnapshot } from "./snapshot-format.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
 import type { LogStateAtStart, SnapshotStore } from "./types.js";
 
+/** Opens, syncs and recovers an on-disk state machine. */
 export class OnDiskStateMachineManager {
   readonly #machine: OnDiskStateMachine;
   readonly #progress: DiskProgress;
@@ -47,8 +48,8 @@ export class OnDiskStateMachineManager {
   async sync(): Promise<void> {
     const wanted = this.#progress.machineIndex;
     while (!this.#progress.isDurable(wanted)) {
-      // Clear `#syncing` in a callback. If `sync` throws synchronously, it would otherwise be cleared before it is
-      // assigned.
+      // Clear `#syncing` in a callback, and not inside `#syncOnce`. If the state machine's `sync` throws synchronously,
+      // `#syncing` would otherwise be cleared before it is assigned, and then stay set.
       this.#syncing ??= this.#syncOnce().finally(() => {
         this.#syncing = undefined;
       });

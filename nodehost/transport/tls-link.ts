@@ -16,9 +16,9 @@ export interface TransportTls {
 }
 
 /**
- * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS reads them, and the minor
- * version that follows, as the length of a frame. That length is above HANDSHAKE_BYTES_MAX, so the host refuses the
- * connection immediately.
+ * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS expects a frame length at
+ * this position, and so misreads these two bytes and the following minor version as a length. That length is above
+ * HANDSHAKE_BYTES_MAX, so the host refuses the connection immediately.
  */
 export const TLS_HANDSHAKE = 0x16;
 const TLS_MAJOR = 0x03;

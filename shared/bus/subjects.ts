@@ -34,8 +34,9 @@ export function hostSubject(deploymentId: number, hostId: string): string {
 }
 
 /**
- * The NATS subject on which the first leading master of a deployment asks all hosts to report immediately. The subject
- * has the same form as `hostSubject`, so that the NATS permissions of hosts allow subscribing to it.
+ * The NATS subject of the roll call, with which the leading master asks all hosts to report immediately when it
+ * initialises a new deployment. The subject has the same form as `hostSubject`, so that the NATS permissions of hosts
+ * allow subscribing to it.
  */
 export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;

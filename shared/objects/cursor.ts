@@ -7,7 +7,7 @@
  */
 import { invalid } from "../input/arguments.js";
 
-/** Maximum of the option `last`. */
+/** The maximum of `follow`'s option `last`, the number of rows before the end of a collection at which it begins. */
 export const FOLLOW_LAST_ROWS_MAX = 10_000;
 
 /** The position of a `follow` reader in a collection. */

@@ -14,8 +14,8 @@ export type IndexDefinitions<State> = Readonly<
 >;
 
 /**
- * Validates an index in either form, and returns it as a function. Throws DL_ERR_INVALID_ARGUMENT, and `checkFunction`
- * is expected to throw the same code.
+ * Validates an index, which is either a function or `{ version, value }`, and returns it as a function. Throws
+ * DL_ERR_INVALID_ARGUMENT, and `checkFunction` is expected to throw the same code.
  */
 export function indexFunctionOf(
   what: string,

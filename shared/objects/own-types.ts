@@ -137,8 +137,9 @@ export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readon
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
 
 /**
- * Makes TypeScript infer the `args` of an effect as a tuple, in the phase in which `NotInferred` hides `OwnParts`. In
- * the other phase this type is `never`.
+ * Makes TypeScript infer the `args` of an effect as a tuple instead of an array. Like `NotInferred`, it uses `Flag` to
+ * detect the phase of type inference. It applies only in the phase in which `NotInferred` hides `OwnParts`. In the
+ * other phase this type is `never`.
  */
 export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonly<Record<number, WithTuples>>)[Flag];
 type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };

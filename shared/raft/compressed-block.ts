@@ -49,8 +49,8 @@ export function isCompressed(bytes: Uint8Array): boolean {
 }
 
 /**
- * The same block with uncompressed entries and the same clipping, but without a valid checksum. `block` must come from
- * `openBlock` or `sealBlock`. Throws MalformedError.
+ * Returns the same block with uncompressed entries, but without a valid checksum. It keeps its clipping, the range of
+ * its entries that count (block.ts). `block` must come from `openBlock` or `sealBlock`. Throws MalformedError.
  */
 export function expandBlock(block: EntryBlock, uncompress: Uncompress): EntryBlock {
   if (!block.isCompressed) return block;

@@ -68,7 +68,8 @@ export function wastedPageBytes(bytes: number): number {
 }
 
 /**
- * The key of a method of the built-in state machines that estimates the memory of their data. The method must be cheap.
+ * The key of a method that the built-in state machines have. The method estimates the memory use of their data, and
+ * must be cheap.
  */
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 

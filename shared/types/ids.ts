@@ -51,7 +51,7 @@ export function isSafeUint(value: unknown): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
 }
 
-/** Returns a random id from 1 to 2^53 − 1, so that two deployments do not get the same one. */
+/** Returns a random id from 1 to 2^52 − 1, so that two deployments do not get the same one. */
 export function newDeploymentId(random: { hex(bytes: number): string }): number {
   const id = Number.parseInt(random.hex(7).slice(0, 13), 16);
   return Math.max(1, id);

@@ -48,8 +48,11 @@ export interface ConfigChange {
   /** If not 0, the change is refused unless this equals the current config change index when it is applied. */
   readonly expectedConfigChangeIndex: Index;
   /**
-   * True for the initial members in a new log, and for a non-voting member that the leader will promote to a voter. In
-   * a proposal, it is also true for a witness whose host has responded (nodehost/raft/reconfig.ts).
+   * True in three cases:
+   * - For the initial members in a new log.
+   * - For a non-voting member that the leader will promote to a voter.
+   * - For a witness whose host has answered a probe, but only in a proposal. The flag is cleared before that change is
+   *   appended to the log (nodehost/raft/reconfig.ts).
    */
   readonly bootstrap: boolean;
 }

@@ -83,7 +83,7 @@ export class PlannerModulePoller {
     const { loop, slicer } = this.#master;
     const view = loop.view();
     const plan = loop.lastPlan;
-    // Without the reports of all hosts the module would decide on wrong facts.
+    // Do not ask the planner module without the reports of all hosts, because it would decide on wrong facts.
     if (view === undefined || plan === undefined || !view.detector.mayPlan) {
       loop.setPlannerAnswer(NOTHING);
       this.#runner?.stop();
@@ -148,8 +148,9 @@ export class PlannerModulePoller {
   }
 
   /**
-   * Records a failure or a recovery of the module as an event. It decides from the last such event in shard 0, and not
-   * from its own memory. So a new leader also records the recovery from a failure that its predecessor saw.
+   * Records a failure or a recovery of the planner module as an event. Whether the module had failed before is read
+   * from the last such event in shard 0, and not from this master's memory. So a new leader also records the recovery
+   * from a failure that its predecessor saw.
    */
   async #record({ problem }: PlannerModuleResult): Promise<void> {
     const { store, options } = this.#master;

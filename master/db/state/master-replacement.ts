@@ -12,8 +12,8 @@ export interface MasterReplacement {
   /** The member whose data is lost. */
   readonly oldId: ReplicaId;
   /**
-   * The next unused replica id at the time when the replacement began. Once a current or former member has this id, the
-   * new master has been added.
+   * The id for the new master: the next unused replica id at the time when the replacement began. Once a current or
+   * former member has this id, the new master has been added.
    */
   readonly newId: ReplicaId;
   /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */

@@ -67,8 +67,8 @@ export interface MasterView {
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
-   * Whenever the deployment has one keyspace and a second is added, this is set to the name of the first; "" if there
-   * is none. It is the default keyspace (default-keyspace.ts), unless it has been deleted since.
+   * The name of the keyspace that was the only one when a second keyspace was last added; "" if there is no such
+   * keyspace. It is the default keyspace (default-keyspace.ts), unless it has been deleted since.
    */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */

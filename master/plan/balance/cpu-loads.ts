@@ -63,7 +63,8 @@ export class CpuLoads {
   wouldUndoRelief(led: ShardLeadership, to: HostId): boolean {
     const { memory } = this.#ctx;
     const { hostId, info } = led.leader;
-    // A new leader takes some seconds to measure its load, and looks idle until then.
+    // A new leader takes some seconds to measure its load, and looks idle until then. So a hot shard that has just
+    // moved is left where it is.
     if (memory.isCooling(["hotShardMoved", info.shardId, info.replicaId])) return true;
     const percent = this.percentOf(led);
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];

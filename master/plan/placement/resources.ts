@@ -47,7 +47,10 @@ export interface Resource {
   readonly name: ResourceName;
   /** Undefined if the host does not report the resource. */
   gaugeOf(load: HostLoad): HostResourceUsage | undefined;
-  /** The threshold in bytes, for a host whose shards grow by `addedBytes`. */
+  /**
+   * Returns the usage, in bytes, at which the host reaches the threshold `mark`. For the heap, that depends on how much
+   * the host's shards use, so `addedBytes` says by how much they would grow.
+   */
   bytesAt(mark: CapacityThreshold, gauge: HostResourceUsage, addedBytes: number): number;
   /**
    * Estimates how much a new replica of the shard needs, from the leader's report and the versions of the sending and
@@ -81,7 +84,8 @@ export const DISK: Resource = {
   bytesAt: (mark, { limitBytes }) =>
     Math.max(DISK_SHARES[mark] * limitBytes, mark === "repair" ? limitBytes - LOG_BYTES_MAX : 0),
   needOf({ load }) {
-    // An on-disk shard briefly holds both the received snapshot and its state. An in-memory shard keeps two snapshots.
+    // At the peak, a replica needs twice its size. An on-disk shard (no `heapBytes`) briefly holds both the received
+    // snapshot and its state, and then needs only half of that. An in-memory shard always keeps two snapshots.
     const peakBytes = 2 * (load?.sizeBytes ?? 0);
     return { restBytes: load?.heapBytes === undefined ? peakBytes / 2 : peakBytes, peakBytes };
   },

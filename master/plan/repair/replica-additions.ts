@@ -36,7 +36,7 @@ interface Sample {
  * with the load.
  */
 const SAMPLE_AGE = 6;
-/** A host is avoided for this many times `downMs` after its first failure as a target. */
+/** After the first failed transfer to a host, that host is avoided as a target for this many times `downMs`. */
 const AVOIDED_FIRST = 4;
 
 /** A summary of the recent and open operations that add a replica, and of what they show about their target hosts. */

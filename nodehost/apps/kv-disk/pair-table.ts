@@ -168,7 +168,8 @@ export class PairTable implements KvPairs {
     const newer = merged(this.#layers);
     const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
     let next = 0;
-    // Truncate the start key, because LMDB rejects longer keys, and no pair has such a key.
+    // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair
+    // has a key of more than `KV_DISK_KEY_BYTES_MAX`, and one byte more than that is kept.
     const start = keyOf(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
     for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
       const key = nameOf(bytes);
@@ -318,8 +319,8 @@ export class PairTable implements KvPairs {
         else void this.#db.put(keyOf(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
       }
     });
-    // The written layers can be dropped from memory. Reads find their pairs in LMDB from here on, because lmdb ends its
-    // read transaction before it resolves a write.
+    // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
+    // ends its read transaction before it resolves a write, so no read sees the older state.
     this.#layers = this.#layers.slice(frozen.length);
     this.#flushedIndex = sums.index;
   }

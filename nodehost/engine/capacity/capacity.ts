@@ -155,8 +155,9 @@ export class Capacity {
   }
 
   /**
-   * Counts a request against the host's budget for writes in flight, or returns false if the request must wait. Object
-   * writes never wait here, because they have called `hasRoom` before.
+   * Counts a request against the host's budget for writes in flight, or returns false if the request must wait. Writes
+   * of replicated objects never wait here, because they have already checked the budget with `hasRoom`. Writes of
+   * custom state machines are not counted.
    */
   reserve(replica: HostedReplica, request: RequestState, bytes: number): boolean {
     if (machineOf(replica)[ONLY_DELETES] === undefined) {

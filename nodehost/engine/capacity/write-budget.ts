@@ -22,7 +22,7 @@ export interface WriteBudgetSource {
   readonly writeBytesMax: number;
   /** True if unapplied entries will use up the remaining heap. All writes except small ones must then wait. */
   readonly isSpokenFor: boolean;
-  /** Called when counted writes have ended, and may have made the heap grow. */
+  /** Called when writes that counted against the budget have ended. They may have made the heap grow. */
   onWritten(bytes: number): void;
 }
 

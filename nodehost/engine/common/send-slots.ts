@@ -21,7 +21,7 @@ const BUSY_PAUSE_MS = 100;
 /** A semaphore that limits how many snapshots a host sends at a time. */
 export class SendSlots {
   readonly #timers: Pick<Timers, "after">;
-  /** In order of arrival. Aborting a controller ends its wait. */
+  /** The transfers that wait for a slot, in order of arrival. Aborting a transfer's controller ends its wait. */
   readonly #waiting = new Set<AbortController>();
   #free: number = LIMITS.snapshotStreamsOutMax;
 

@@ -83,8 +83,8 @@ export class PeerDataDirs {
   }
 
   /**
-   * Resolves when the sender of a snapshot is recorded. Rejects with DL_ERR_DATA_LOST if it is known on another
-   * directory.
+   * Resolves when it is recorded from which data directory the sending replica of a snapshot runs. Rejects with
+   * DL_ERR_DATA_LOST if that replica is known to run on another data directory.
    */
   async admitStream(from: Hello, { shardId, from: replicaId, lineage }: SnapshotHeader): Promise<void> {
     const { peers } = this.#options.ports;

@@ -16,7 +16,10 @@ export interface WaitingProposal {
   readonly proposal: QueuedProposal;
   /** The sequence that the first waiting command had. */
   sequence: number;
-  /** Number of waiting commands. A batch that spans several blocks may have been appended in part. */
+  /**
+   * Number of waiting commands. It can be less than the batch's size: if a batch spans several blocks of log entries,
+   * some of them may have been appended already.
+   */
   count: number;
 }
 

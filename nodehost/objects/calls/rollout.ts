@@ -67,8 +67,8 @@ export class RolloutDetector {
   }
 
   /**
-   * Resolves to the error for the caller: a retryable one if another host has the method, as during a rolling
-   * deployment.
+   * Resolves to the error for a caller whose method this host does not know. The error is retryable if another host has
+   * the method, as during a rolling deployment.
    */
   async explain(app: string, unknown: UnknownMethod): Promise<OpError> {
     const { env } = this.#options;

@@ -346,7 +346,9 @@ function addWarning(response: ServerResponse, text: string): void {
   response.appendHeader("drumline-warning", text.toWellFormed().replace(/[^ -~]+/g, encodeURIComponent));
 }
 
-/** Tells a reader that it is accepted, although there is no event yet. */
+/**
+ * Sends the response headers, which tell the reader that its event stream is accepted, although there is no event yet.
+ */
 function sendHeaders(response: ServerResponse): void {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS).flushHeaders();
 }

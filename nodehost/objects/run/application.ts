@@ -1,6 +1,7 @@
 /**
- * Runs the application's code: commands, queries, alarms, indexes, `authorize` and `migrate`. States stay as they are,
- * because a command works on a draft and returns its changes. No exception of the application leaves this file.
+ * Runs the application's code: commands, queries, alarms, indexes, `authorize` and `migrate`. Nothing here modifies a
+ * stored state, because a command works on a draft and returns its changes. No exception of the application leaves this
+ * file.
  */
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -147,8 +148,8 @@ export class Application {
   }
 
   /**
-   * Calls the type's `authorize`, and returns its verdict, or its exception for `authorizeFailure`. calls/rights.ts
-   * decides when to call this.
+   * Calls the type's `authorize`, and returns its verdict. A `Refusal` counts as false. Any other exception is returned
+   * as `thrown`, to be passed to `authorizeFailure`. calls/rights.ts decides when to call this.
    */
   authorize(
     definition: ObjectDefinition,

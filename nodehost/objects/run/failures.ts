@@ -48,7 +48,8 @@ export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
   /**
-   * The effects that have failed permanently in shards below feature level 4, which cannot list them in their state.
+   * The effects that have failed permanently in shards below feature level 4. The host remembers them here, because
+   * such shards cannot list them in their state.
    */
   readonly #givenUp: EncodedFailure[] = [];
   readonly #onError: ErrorHandler | undefined;
@@ -136,9 +137,9 @@ function listOf(json: string): readonly unknown[] {
 }
 
 /**
- * The message of one of Drumline's own errors. For DL_ERR_INVALID_ARGUMENT only the error's detail is used. Its full
- * message would mislead, because a value that cannot be stored raises that error too, although the value is no
- * argument.
+ * Returns the message of one of Drumline's own errors. For DL_ERR_INVALID_ARGUMENT it returns only the error's detail.
+ * That error is also raised for a value that cannot be stored. Such a value is no argument, so the full message would
+ * mislead.
  */
 export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);

@@ -14,6 +14,10 @@ import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
 import type { RowDraft } from "./row-draft.js";
 
+/**
+ * A function of an object definition that runs on an object: a command, a query, the alarm, or the handler of an
+ * effect's result.
+ */
 export interface Method {
   readonly definition: ObjectDefinition;
   readonly type: string;

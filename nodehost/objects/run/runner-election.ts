@@ -37,7 +37,10 @@ const TIME_POLL_MS = 50;
  * roll back: the hosts with the new version are gone by then, so they migrate no states.
  */
 const LINGER_MS = 2_000;
-/** The longest time that `withdraw` takes after the host's effects have ended. */
+/**
+ * The longest time that `RunnerElection.withdraw` takes to withdraw a closing replica's announcement of its type
+ * versions, counted from when the host's effects have ended.
+ */
 export const WITHDRAW_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
 
 export class RunnerElection {
@@ -53,7 +56,10 @@ export class RunnerElection {
    */
   #preferred: readonly number[] = [];
   #standsInFor: readonly number[] = [];
-  /** How many checks have found each announcement unchanged, keyed by the announcement's log index. */
+  /**
+   * How many of the leader's checks have found each announcement of type versions unchanged, which means that its
+   * replica has not repeated it. Keyed by the announcement's log index. See `MISSED_ROUNDS_MAX`.
+   */
   #missed = new Map<number, number>();
   #nextRoundMs = 0;
   #isClosing = false;
@@ -154,8 +160,8 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    // Ignore removed replicas, whose announcements can linger. If a replica was replaced during the rollout, its
-    // announcement stays for as long as a replica with the old version leads.
+    // Ignore removed replicas, whose announcements of type versions can linger. If a replica was replaced during the
+    // rollout of a new version, its announcement stays for as long as a replica with the old version leads.
     const others = [...announced.keys()].filter(
       (id) => id !== replicaId && !isInheritedReplicaId(id) && !this.#replica.wasRemoved(id),
     );
@@ -203,7 +209,10 @@ export class RunnerElection {
     await commit(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
   }
 
-  /** The replicas whose announcements the leader removes unless they are repeated. */
+  /**
+   * The replicas whose announcements of type versions the leader removes unless they are repeated: the replicas that
+   * take precedence as the runner, and the placeholders that this shard has inherited from its parent in a split.
+   */
   #awaited(): number[] {
     return [
       ...new Set([...this.#preferred, ...[...this.#replica.machine.announced.keys()].filter(isInheritedReplicaId)]),

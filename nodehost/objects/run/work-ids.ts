@@ -14,8 +14,9 @@ export class TaskIdGenerator {
   readonly #task: Task | undefined;
   readonly #random: Pick<Random, "uuid">;
   /**
-   * Counts the generated ids per name. The count is part of the next id, so each name has its own: a run that creates
-   * one more timer than an earlier run of the task must not change any effect's id.
+   * Counts the generated ids per name, and the count goes into the next id. Each name has its own count, so that ids
+   * with different names do not affect each other. For example, a run that creates one more timer than an earlier run
+   * of the task must not change any effect's id.
    */
   #ordinals: Map<string, number> | undefined;
 
@@ -30,7 +31,8 @@ export class TaskIdGenerator {
     const task = this.#task;
     const seed = task?.provenance && (task.kind === TaskKind.Result ? task.label : task.provenance.seed);
     if (task === undefined || !seed) return this.#random.uuid();
-    // The seed alone is not unique: a reply shares it with the message that it answers, and `done` with `failed`.
+    // The seed alone is not unique. A reply has the same seed as the message that it answers, and an effect's `done`
+    // handler has the same seed as its `failed` handler.
     const input = JSON.stringify([seed, task.kind, task.type, task.key, task.name, ...name]);
     this.#ordinals ??= new Map();
     const ordinal = this.#ordinals.get(input) ?? 0;

@@ -8,6 +8,10 @@
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
+/**
+ * The states of a backup hold. It is `Released` only if the shard refused every delivery from other shards from the
+ * hold's beginning to its release. A hold that ends in any other way is `Broken`.
+ */
 export const BackupHoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;
 

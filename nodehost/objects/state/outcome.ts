@@ -71,7 +71,10 @@ export interface Outcome {
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
-  /** The type version and id seed of the new alarm (provenance.ts). From feature level 4 on. */
+  /**
+   * The type version under which the new alarm is stored, and the seed from which the ids of the work that the alarm
+   * creates are derived (provenance.ts). From feature level 4 on.
+   */
   readonly alarmProvenance?: Provenance | undefined;
   /** Changes of collections and indexes. From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
@@ -281,7 +284,8 @@ export interface AnswerBinding {
   readonly caller: string;
   readonly fingerprint: number;
   /**
-   * True for a call with an idempotency key. Its client never confirms the answer, which is therefore kept for minutes.
+   * True for a call with an idempotency key. An answer is normally kept until its client confirms it. The client of
+   * such a call never confirms the answer, which is therefore kept for minutes.
    */
   readonly isKeyed: boolean;
 }

@@ -72,8 +72,9 @@ export const NEVER_SPLIT: SplitState = {
 export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_MAX + 2 };
 
 /**
- * The child of a split inherits effect claims and version announcements, which name replicas of its parent. This offset
- * is added to those replica ids, so that no replica of the child mistakes such an id for its own.
+ * The child of a split inherits records that name replicas of its parent: claims (which replica runs an effect) and
+ * announcements of type versions. This offset is added to those replica ids, so that no replica of the child mistakes
+ * such an id for its own.
  */
 const INHERITED_RUNNER = 2 ** 52;
 

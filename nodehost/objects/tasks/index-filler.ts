@@ -1,7 +1,7 @@
 /**
- * Creates the log entries that bring a shard's indexes in line with its runner's code: index declarations, and pages of
- * index values. A replica that becomes the runner also retries the objects whose index function has failed, because it
- * may have corrected code.
+ * Creates the log entries that make a shard's indexes match the definitions in its runner's code: index declarations,
+ * and pages of index values. A replica that becomes the runner also retries the objects whose index function has
+ * failed, because that function may have been corrected in this replica's code.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { justAfter } from "../../../shared/objects/order.js";
@@ -90,7 +90,7 @@ export class IndexBuilder {
     return { entry: declareEntry({ type, ...declaration, checksums }) };
   }
 
-  /** Builds the next page of all indexes whose build has reached the same key. */
+  /** Builds the next page of index values. It covers all indexes whose build has progressed to the same object key. */
   #fill(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { indexes = [] } = this.#setOf(definition) ?? {};
     const from = indexes.find(({ next }) => next !== undefined)?.next;

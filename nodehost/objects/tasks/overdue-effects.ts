@@ -29,11 +29,15 @@ interface Wait {
   isComplete: boolean;
 }
 
+/** Tracks the effects that must be waited for before an expired object is removed, and for how long. */
 export class OverdueEffects {
   readonly #replica: Pick<ReplicaPort, "env" | "machine">;
   /** What each object's expiry is waiting for, by the object's incarnation. */
   readonly #waits = new Map<number, Wait>();
-  /** The incarnations of the objects whose overdue timers are running right now. */
+  /**
+   * The objects whose overdue timers are running right now, each by its incarnation: the id that distinguishes an
+   * object from an earlier, removed object with the same key.
+   */
   readonly starting = new Set<number>();
 
   constructor(replica: Pick<ReplicaPort, "env" | "machine">) {

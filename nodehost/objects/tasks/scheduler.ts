@@ -163,8 +163,8 @@ export class Scheduler {
   }
 
   /**
-   * Turns due timers into tasks, but only when they are next in the queue, so that many timers that are due together
-   * never fill the memory.
+   * Turns due timers into tasks, but only when they are due before every timer, alarm and expiry that is already
+   * queued. So even if many timers are due together, they never fill the memory.
    */
   #fire({ timed }: Heaps, now: number): Promise<unknown> | undefined {
     const named = this.#parts.expirer.fire(now);
@@ -184,7 +184,8 @@ export class Scheduler {
     const own = [...tasks.all.values()].filter((task) => !isEffect(task));
     for (const task of own) heapOf(heaps, task).push(crashGuard.scheduled(task));
     this.#timerMs = data.timers.firstDueMs;
-    // An overdue expiry is no sign of a crash: it may have waited for effects, and it runs no application code.
+    // An overdue task may have crashed the previous runner, so the scheduler pauses (see `OVERDUE_MS`). An overdue
+    // expiry is no sign of a crash: it may have waited for effects, and it runs no application code.
     const isOverdue = ({ kind, dueMs }: Task): boolean => kind !== TaskKind.Expiry && dueMs < now - OVERDUE_MS;
     if (old === undefined && own.some(isOverdue)) this.#pause();
     this.#heaps = heaps;
@@ -241,7 +242,7 @@ export class Scheduler {
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
     const { machine } = this.#replica;
-    // Drop an alarm that an import has suspended. Releasing it creates a new task.
+    // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
     // Drop a task that waits for a newer version. The queues are rebuilt when another version runs.

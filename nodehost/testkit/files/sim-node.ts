@@ -62,7 +62,8 @@ export class SimFile {
    * `makeDurable` is called with at least this number.
    */
   write(bytes: Uint8Array, position: number, mark: number): void {
-    // Whole blocks share this copy, because the content of a block is never modified in place.
+    // The blocks that this write fills completely can all be views of this one copy, because the content of a block is
+    // never modified in place.
     const copy = new Uint8Array(bytes);
     for (let at = 0; at < bytes.length; ) {
       const number = Math.floor((position + at) / SIM_BLOCK_BYTES);

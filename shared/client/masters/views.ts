@@ -54,7 +54,10 @@ export interface ManagedShard {
   readonly operationId: number;
   /** Increases with each change of the desired state; see ChangeShardOptions. */
   readonly revision: number;
-  /** Load on the leader's host, as means over some seconds. 0 if the shard is idle or its host does not measure it. */
+  /**
+   * The shard's load, measured on its leader's host, as means over some seconds. 0 if the shard is idle or its host
+   * does not measure it.
+   */
   readonly writesPerSecond: number;
   readonly readsPerSecond: number;
   readonly bytesPerSecond: number;

@@ -33,7 +33,9 @@ export interface ShardFilter {
 
 /** An item of `ShardRegistry.watch`. */
 export type WatchedChange = RegistryChange & {
-  /** Number of states that were replaced by newer ones before the reader read them. */
+  /**
+   * Number of intermediate states that the reader has not seen, because newer ones replaced them before it read them.
+   */
   readonly skipped: number;
 };
 
@@ -296,7 +298,8 @@ export class ShardRegistry {
     try {
       if (this.#answered?.address !== address) this.#takeAnswered()?.close();
       connection = this.#takeAnswered() ?? new Connection(address, this.access);
-      // Leave a silent host only after its first answer, because connecting has a separate timeout.
+      // Leave a silent host only if it has answered at least once. Until then, the separate timeout for connecting
+      // applies.
       release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
       for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {

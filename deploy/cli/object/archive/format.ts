@@ -48,7 +48,7 @@ export interface Header {
    * missing.
    */
   readonly previous?: Mark | undefined;
-  /** Why the previous base directory could not be continued, if the archive has a gap before this base. */
+  /** Why the previous base directory could not be continued, if the archive has a gap before this base directory. */
   readonly gap?: string | undefined;
 }
 
