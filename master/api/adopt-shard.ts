@@ -1,8 +1,11 @@
 /**
  * Puts shards that the masters did not create under their management (adopts them), from the reports of their replicas.
- * The call AdoptShard does that for a shard that was started manually. The end of a recovery of the masters does it for
- * all unknown shards (recovery.ts). The shard's current app and member counts become its spec, the configuration that
- * the masters maintain, which can be changed afterwards.
+ * This happens in two cases:
+ * - The call AdoptShard adopts a shard that was started manually.
+ * - When a recovery of the masters ends, all unknown shards are adopted (recovery.ts).
+ *
+ * The shard's current app and member counts become its spec, the configuration that the masters maintain. The spec can
+ * be changed afterwards.
  */
 
 import { OpError } from "../../shared/errors.js";

@@ -93,7 +93,10 @@ export interface ReportView {
 interface HostEntry {
   info: HostReport;
   readonly byShard: Map<ShardId, ClusterInfo>;
-  /** Additional replicas of a shard in `byShard`. This is always an error and therefore rare. */
+  /**
+   * Replicas of a shard for which `byShard` already has a replica. It is always an error that a host reports two
+   * replicas of one shard, so this is rare.
+   */
   readonly doubles: readonly ClusterInfo[];
   /** Checksums of `byShard`, to compare with the host's own. */
   readonly sums: ReportSums;
@@ -242,9 +245,9 @@ export class ReportStore implements ReportView {
   }
 
   /**
-   * Handles a delta (a partial report) that cannot be applied because no matching full report is stored. Only the
-   * highest fencing token (a master's lineage and term) that the host has obeyed is kept, which is safe because it
-   * never decreases.
+   * Handles a delta (a partial report) that cannot be applied because no matching full report is stored. Only one thing
+   * is kept from it: the highest fencing token (a master's lineage and term) that the host has obeyed. That token is
+   * safe to use without a full report, because it never decreases.
    */
   onDeltaOnlyHost({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
     this.#deltaOnlyHosts.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
@@ -280,8 +283,9 @@ export class ReportStore implements ReportView {
       if (was?.replicaId !== row.replicaId) touched.add(row.shardId);
       if (row.replicaId > this.#highestReplicaId) this.#highestReplicaId = row.replicaId;
     }
-    // Each checksum covers one bucket (group) of shards, and the delta contains all entries of the buckets in
-    // `delta.buckets`. If such a checksum still does not match, the stored entries that the delta lacks are outdated.
+    // Each checksum covers one bucket (group) of shards. For the buckets in `delta.buckets`, the delta contains all
+    // entries. If the checksum of such a bucket still does not match, this store has extra entries that the delta
+    // lacks. They are outdated, so remove them.
     const wrong = entry.sums.differing(delta.sums).filter((bucket) => delta.buckets.includes(bucket));
     if (wrong.length > 0) {
       const given = new Set(info.clusterInfo.map((row) => row.shardId));

@@ -24,8 +24,8 @@ import type { CurrentReports } from "../detect/index.js";
 const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /**
- * Maximum number of changed shards per immediate update. It limits these updates to about the rate of the periodic
- * messages.
+ * Maximum number of changed shards in one immediate update (`news`). With this limit, immediate updates publish shards
+ * at about the same rate as the periodic messages (`turn`).
  */
 const SHARDS_PER_NEWS = 128;
 /**

@@ -17,6 +17,7 @@ interface Missing {
   readonly waits: readonly Wait[];
 }
 
+/** Plans the creation of the shards that keyspaces still lack: one for each range of slots that has no shard yet. */
 export function* planMissingShards(ctx: PlanContext): SteppedComputation<Missing> {
   const actions: PlannedAction[] = [];
   const waits: Wait[] = [];

@@ -30,7 +30,9 @@ export interface ShardFacts {
   readonly members: readonly MemberFacts[];
   readonly voters: readonly MemberFacts[];
   readonly nonVotings: readonly MemberFacts[];
-  /** Includes witnesses that were added manually. They count, but the masters never remove them. */
+  /**
+   * Includes witnesses that were added manually. They count like any other witness, but the masters never remove them.
+   */
   readonly witnesses: readonly MemberFacts[];
   /** Missing and surplus non-voting members. */
   readonly nonVoterSlots: NonVoterSlots;

@@ -177,7 +177,8 @@ export class Readiness {
     const knowsLeader = replica.serving && replica.raft.leaderId !== 0;
     for (const peer of votingPeers(replica)) this.#peers.add(peer);
     pending.contactMs = Math.max(pending.contactMs ?? nowMs, replica.leaderContactMs(nowMs));
-    // A replica quiesces only when it has its leader's whole log, so an idle shard need not be woken by a read.
+    // A replica quiesces only when it has its leader's whole log. So a quiesced replica that has applied all committed
+    // entries has caught up, and its shard need not be woken by a read to test that.
     const isIdle = replica.raft.quiesced && replica.rsm.applied >= replica.raft.commit;
     if (knowsLeader && (isIdle || replica.config.isWitness)) {
       this.#pending.delete(pending);

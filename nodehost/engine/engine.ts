@@ -275,7 +275,7 @@ export class Engine {
    */
   async #giveUp({ shardId, replicaId, app }: HostedReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
-    // A state machine that fails to close is stopped all the same.
+    // Ignore the error: the replica is stopped even if its state machine fails to close.
     await this.stopReplica(shardId, replicaId).catch(() => {});
   }
 
@@ -383,7 +383,7 @@ export class Engine {
     return this.#locks.run(shardId, () => work({ logDb, snapshots, append, remove }));
   }
 
-  /** Times out a request that no replica keeps track of. */
+  /** Keeps track of a request that no replica tracks, so that it times out at its deadline or fails at shutdown. */
   watch(request: RequestState): void {
     this.#watched.add(request);
     request.onSettled(() => this.#watched.delete(request));

@@ -1,7 +1,8 @@
 /**
- * Saves memory by packing the state of replicas that have been quiesced for a while into a compact form (raft/row.ts).
- * A shard in use also quiesces (stops its heartbeats) between its requests. It stays unpacked, because each request
- * would unpack it again, and each unpacking leaves garbage in the old generation of the heap.
+ * Saves memory by packing the state of replicas that have been quiesced (idle, without heartbeats) for a while into a
+ * compact form (raft/row.ts). The delay is needed because a shard in use also quiesces between its requests. Such a
+ * shard should stay unpacked: each request would unpack it again, and each unpacking leaves garbage in the old
+ * generation of the heap.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";

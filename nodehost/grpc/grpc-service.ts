@@ -62,8 +62,8 @@ export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
   /**
-   * Serves a call stream of a client in the same process, without a connection. Undefined if there is a `guard`,
-   * because the guard needs a connection to identify the caller.
+   * Serves a call stream of a client in the same process, without a connection. Undefined if the options have a
+   * `guard`, which checks the role of callers and needs a connection to identify them.
    */
   readonly serveLocal: ((stream: CallsDuplex) => void) | undefined;
   close(): Promise<void>;
@@ -139,7 +139,10 @@ export function bindServer(server: Server, address: string, guard?: Guard): Prom
   });
 }
 
-/** grpc-js reports the error codes of the operating system only in its message. */
+/**
+ * Converts a failure to bind into an OpError. It searches the message, because grpc-js reports the error codes of the
+ * operating system only there.
+ */
 function bindError(address: string, error: Error): OpError {
   const options = { cause: error };
   if (/EADDRINUSE/.test(error.message)) return new OpError("DL_ERR_ADDRESS_IN_USE", address, options);
@@ -151,7 +154,8 @@ export function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
     const cut = setTimeout(() => {
       server.forceShutdown();
-      // The shutdown itself ends only when every client has closed its side, which a vanished client never does.
+      // Do not wait for the callback of `tryShutdown`. It comes only when every client has closed its side, which a
+      // vanished client never does.
       resolve();
     }, 500);
     server.tryShutdown(() => {

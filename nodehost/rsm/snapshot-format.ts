@@ -32,6 +32,7 @@ import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 
+/** The newest format version of snapshot files that this release can read. */
 export const SNAPSHOT_VERSION = 4;
 const VERSION_WITHOUT_SESSIONS = 1;
 const VERSION_WITH_SESSIONS = 2;
@@ -49,7 +50,10 @@ export const FILES_BLOCK_MARK = 0x8000_0000;
 export const SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX = 256 * 1024;
 export const SNAPSHOT_BLOCK_HEADER_BYTES = 12;
 export const SNAPSHOT_TRAILER_BYTES = 32;
-/** Size of magic, version and header length, which tell how much more to read. */
+/**
+ * Size of the start of a snapshot file: the magic, the version and the header length. A reader reads these first, to
+ * learn how much more to read.
+ */
 export const SNAPSHOT_PREFIX_BYTES = 16;
 const SNAPSHOT_HEADER_BYTES_MAX = 16 * 1024 * 1024;
 /** Maximum size of the encoded sessions in a snapshot. It exceeds the largest table that shared/limits.ts allows. */

@@ -206,7 +206,8 @@ class FileSnapshotStore implements SnapshotStore {
   async #prune(directory: string, newest: SnapshotMeta, keep: number): Promise<void> {
     await this.#broken.drop(directory.slice(directory.lastIndexOf("/") + 1), newest.index);
     const names = (await this.#files.list(directory)).filter((name) => SNAPSHOT_NAME.test(name));
-    // Names have a fixed width, so they sort by index. Newer snapshots stay: their record may not be written yet.
+    // Names have a fixed width, so they sort by index. Snapshots newer than `newest` are kept, because their record may
+    // not have been written to the log yet.
     const older = names.filter((name) => name < snapshotDirectoryName(newest.index));
     const surplus = older.slice(0, Math.max(0, older.length - Math.max(0, keep - 1)));
     for (const name of surplus) await this.#discard(directory, name);

@@ -79,7 +79,8 @@ export class Peer implements ConnectionOwner {
     try {
       this.#batch.add(message);
     } catch (error) {
-      // Encoding fails only for a name above 64 KiB. Drop the message, as an unreliable network would, and continue.
+      // Encoding fails only if the message contains a name above 64 KiB. Drop the message, as an unreliable network
+      // would, and continue.
       this.#core.counters.messagesDropped += 1;
       this.#core.env.logger.error({ target: this.target, error: toOpError(error).message }, "message not encodable");
     }

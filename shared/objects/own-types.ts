@@ -108,10 +108,10 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * The part of a command's context that makes it assignable to `CommandContext`. A command can therefore pass its
- * context to a helper function without TypeScript evaluating any of the type parameters, which would fix them too
- * early. The `start`, `cancel`, `schedule` and `ask` declared here accept no call; `OwnContext` adds the usable
- * signatures.
+ * The part of a command's context that makes it assignable to `CommandContext`. With it, a command can pass its context
+ * to a helper function, and TypeScript need not evaluate any of the type parameters. Evaluating them would fix them
+ * (end their inference) too early. The `start`, `cancel`, `schedule` and `ask` declared here accept no call;
+ * `OwnContext` adds the usable signatures.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;

@@ -23,7 +23,7 @@ const SCHEMA = z.object({
    * some admin requests have not been sent yet. "copy": the masters have all requests, and are copying the data.
    */
   step: z.enum(["move", "order", "copy"]),
-  /** Lineage of shard 0 before and after its master has moved. */
+  /** Lineage of shard 0 before and after its master has moved to the new address. */
   lineageBefore: z.int().min(0),
   lineage: z.int().min(0),
 });

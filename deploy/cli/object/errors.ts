@@ -23,8 +23,8 @@ export interface ErrorFlags {
 /** Longer arguments are truncated in the text output. */
 const ARGUMENTS_CHARS_MAX = 1_000;
 /**
- * While a shard or host is silent, `follow` remembers the failures that it has printed, so that it does not print them
- * again later. It remembers at most this many.
+ * While a shard or host is silent, `--follow` remembers the failures that it has printed, so that it does not print
+ * them again when that shard or host answers. It remembers at most this many.
  */
 const SEEN_MAX = 200_000;
 

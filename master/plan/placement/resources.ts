@@ -13,10 +13,11 @@ import { storageOf } from "../../../shared/types/storage.js";
 
 /**
  * A threshold for the use of a resource:
- * - balance: an optional move may fill its target up to here.
- * - relief: above it, replicas are moved away. A move for a better spread may fill a host up to here.
- * - repair: the limit for repairs and drains, and for the peak of every automatic transfer.
- * - order: above it, an admin request is refused. Between `repair` and this mark it gets a warning.
+ * - balance: an optional move, such as one for balancing, may fill its target host up to here.
+ * - relief: above it, replicas are moved away. A move that spreads a shard's replicas better may fill a host up to
+ *   here.
+ * - repair: the limit for repairs and drains, and for the peak usage during every automatic transfer.
+ * - order: above it, an admin request is refused. Between `repair` and this threshold, the request gets a warning.
  */
 export type CapacityThreshold = "balance" | "relief" | "repair" | "order";
 export type ResourceName = "disk" | "heap";
@@ -28,7 +29,10 @@ export interface HostResourceUsage {
   readonly limitBytes: number;
   /** An upper bound of the part of `usedBytes` that shards use. */
   readonly dataBytes: number;
-  /** The bytes that any replica frees when it leaves, in addition to its own size. */
+  /**
+   * The bytes that any replica frees when it leaves, in addition to its own size. For a disk, this is an equal share of
+   * the host's `diskUsedBytes`; for the heap it is 0.
+   */
   readonly overheadBytes: number;
   /** True if the host refuses writes because it has run out of the resource. */
   readonly isFull: boolean;
@@ -63,7 +67,10 @@ export interface Resource {
 export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
-/** The maximum size of a host's log. A repair never has to leave more than this free, however large the disk is. */
+/**
+ * The maximum size of a host's log. A repair normally leaves a share of the target's disk free (`DISK_SHARES`), but
+ * never has to leave more than this, however large the disk is.
+ */
 const LOG_BYTES_MAX = 2 ** 30;
 
 function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): HostResourceUsage | undefined {
@@ -106,8 +113,9 @@ const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, ord
  */
 const HEAP_ERROR = 9 / 8;
 /**
- * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. A tree is estimated as
- * `factor` × (encoded size + `itemBytes`), so that a tiny object does not appear to cost nothing.
+ * Hosts before 0.6 keep objects as trees of JavaScript values, and later ones keep them encoded. So a replica needs
+ * more heap when it is transferred from a newer host to an older one. A tree is estimated as `factor` × (encoded size +
+ * `itemBytes`). `itemBytes` is added so that a tiny object does not appear to cost nothing.
  */
 const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 

@@ -12,8 +12,8 @@ import type { ApiLeaderTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
- * If a step reaches this attempt without even an error reply, the leader's host is assumed to receive no requests,
- * although it still reports.
+ * If a step of an operation reaches this attempt without even an error reply, the leader's host is assumed to receive
+ * no requests, although it still reports.
  */
 const UNANSWERED_ATTEMPT = 3;
 /**

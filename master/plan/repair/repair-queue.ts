@@ -57,7 +57,8 @@ export function* openQueuedOperations(
   for (const { shardId, pass, place } of queue) {
     yield;
     if (place !== undefined && staysQueued(ctx, shardId, place, backlog)) continue;
-    // Check a skipped shard now, because an operation must never be opened from the facts of an earlier pass.
+    // If this planning pass has skipped the shard's check, check it now: an operation must never be opened from the
+    // facts of an earlier pass.
     const checked = pass ?? checks.checkSkipped(shardId);
     const action = checked && openWanted(ctx, checked, checks, backlog);
     if (action !== undefined) actions.push(action);

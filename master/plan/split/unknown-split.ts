@@ -1,9 +1,10 @@
 /**
- * Handles splits that shard 0 does not know, because it was restored from an older backup. The shards themselves are
- * then authoritative: a shard that was split (a retired parent) reports the ids of its children. The recovery of the
- * masters has adopted these children as ordinary shards.
+ * Handles splits that shard 0 does not know, because shard 0 was restored from an older backup. The shards themselves
+ * are then authoritative: a shard that was split (a retired parent) reports the ids of its children. The recovery of
+ * the masters has adopted these children as ordinary shards.
  *
- * Invariant: the parent of such a split is thawed only if none of its children can have applied a command.
+ * Invariant: the parent of such a split is thawed (allowed to serve calls again) only if none of its children can have
+ * applied a command.
  */
 import type { SplitReport } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";

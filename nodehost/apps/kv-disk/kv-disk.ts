@@ -186,9 +186,9 @@ export class KvDisk implements OnDiskStateMachine {
 }
 
 /**
- * The `update` method as it is defined here. `partialUpdate` stands in only for this method, and not for one that an
- * application has put in its place. It is captured when the module loads, because an application may also patch the
- * prototype.
+ * The `update` method as it is defined here. The host calls `partialUpdate` instead of `update` only while `update` is
+ * still this method, and not after an application has replaced it. The method is captured when the module loads,
+ * because an application may also patch the prototype.
  */
 const ORIGINAL_UPDATE = KvDisk.prototype.update;
 

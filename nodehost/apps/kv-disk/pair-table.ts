@@ -5,9 +5,11 @@
  * index become durable together, and updates do not wait for the disk. A point-in-time view consists of a read
  * transaction and the layers that exist at that time.
  *
- * Layout, little-endian: key 0x00 = the metadata record (u8 version 2, u8 1 while a snapshot is being restored, f64
- * index, f64 count, u32 and u32 hash, u32 CRC of all that); key 0x01 and the pair's key = u32 and u32 hash of the pair,
- * which is its checksum, then the value.
+ * Layout, little-endian:
+ * - The key 0x00 holds the metadata record: u8 version 2, u8 that is 1 while a snapshot is being restored, f64 index,
+ *   f64 count, the hash as two u32, and a u32 CRC of all that.
+ * - The key 0x01 followed by a pair's key holds that pair: its hash as two u32, which is also its checksum, and then
+ *   its value.
  *
  * Invariant: LMDB always contains the state at the index in the metadata record, unless that record says that a
  * snapshot is being restored: then its content is incomplete and must be dropped.
@@ -386,8 +388,8 @@ export class TableView {
       if (pair !== null) count += 1;
       yield pair === null ? undefined : { key, value: pair.value };
     }
-    // The receiver of the snapshot would notice missing pairs too, but could not tell whether its own data or the
-    // sender's is damaged.
+    // Check the count here, on the sender. The receiver of the snapshot would notice missing pairs too, but could not
+    // tell whether its own data or the sender's is damaged.
     if (count !== this.count) throw corrupt(file, `pairs are missing: ${count} are there, ${this.count} should be`);
   }
 

@@ -1,8 +1,10 @@
 /**
- * A hash of a key-value state that does not depend on the order of the pairs, and costs only what an update touches.
- * Each pair has two 32-bit running hashes (the "lanes"), which are fed byte by byte, so an append feeds only the new
- * bytes. The hash is the sum of the mixed lanes of all pairs. Not cryptographic: it detects replicas that differ, not
- * forgery.
+ * A hash of a key-value state that does not depend on the order of the pairs. An update costs time only for the pairs
+ * that it touches.
+ *
+ * Each pair has two 32-bit running hashes (the "lanes"), which are fed byte by byte, so an append to a value feeds only
+ * the new bytes. The hash is the sum of the mixed lanes of all pairs. Not cryptographic: it detects replicas that
+ * differ, not forgery.
  */
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 

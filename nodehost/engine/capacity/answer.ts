@@ -39,7 +39,7 @@ function row([cause, objects, others, handover, takesEntries]: Cells): Row {
 // biome-ignore format: the columns are aligned
 export const SHORTAGES = {
   //                     cause     objects      others       handover  takes entries
-  // The replica keeps more than its share of a long log, or far more.
+  // The host's log is long, and the replica keeps more than its share of it (`overfillsLog`: far more).
   fillsLog:         row(["log",    "nothing",   "nothing",   "never",  true]),
   overfillsLog:     row(["log",    "nothing",   "nothing",   "never",  false]),
   // The disk of the log has space only for terms and votes.

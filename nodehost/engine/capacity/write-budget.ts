@@ -11,8 +11,8 @@ import type { RequestState } from "../requests/requests.js";
 import type { HostedReplica } from "./ports.js";
 
 /**
- * Smaller requests do not count against the budget, which saves a listener for each. `LIMITS.pendingRequestsMax` bounds
- * their number.
+ * Requests below this size do not count against the budget, which saves an `onSettled` listener for each of them. Their
+ * number is bounded by `LIMITS.pendingRequestsMax`.
  */
 const COUNTED_BYTES_MIN = 4 * 1024;
 

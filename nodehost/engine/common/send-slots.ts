@@ -8,8 +8,8 @@ import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
- * After waiting this long, a transfer starts without a slot, and the transport may accept or reject it. The slots may
- * be occupied by state machines that hang before they send anything.
+ * After waiting this long, a transfer starts without a slot, and the transport may accept or reject it. The wait is
+ * limited because the slots may be occupied by state machines that hang before they send anything.
  */
 const WAIT_MS_MAX = 10_000;
 /**

@@ -1,6 +1,6 @@
 /**
- * Remembers the data directory of each replica on other hosts, because the votes and acknowledgements of a replica
- * count only as long as it keeps the directory on which it made them. All messages pass through here: if the sender is
+ * Remembers the data directory of each replica on other hosts. A replica's votes and acknowledgements are stored in
+ * that directory, so they count only as long as the replica keeps it. All messages pass through here: if the sender is
  * known, this costs one look-up and no allocation.
  */
 import { errorText, OpError } from "../../../shared/errors.js";

@@ -65,7 +65,10 @@ export class ProposalTerms {
     return count === 0 ? undefined : { firstSequence, count };
   }
 
-  /** A snapshot replaced entries. Pending proposals may be part of the snapshot, so their outcome stays unknown. */
+  /**
+   * Must be called when a snapshot has replaced log entries. Pending proposals may be part of the snapshot, so they are
+   * never reported as lost, and their outcome stays unknown.
+   */
   skipped(): void {
     this.#from = this.#terms.at(-1)?.end ?? this.#from;
     this.#terms = [];

@@ -43,8 +43,9 @@ export interface RolloutDetectorOptions {
 }
 
 /**
- * The timeout for asking the other hosts, and the minimum interval between such surveys. It is shorter than one attempt
- * of a client, which would otherwise consider this host unresponsive.
+ * The timeout for asking the other hosts for their methods, and the minimum interval between such surveys. A call waits
+ * for the survey, so this is shorter than one attempt of a client. Otherwise the client would consider this host
+ * unresponsive.
  */
 const ROUND_MS = 1_000;
 const HOSTS_MAX = 64;

@@ -57,8 +57,8 @@ const REQUEST_MS = 60_000;
 const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /**
- * Answers up to this size do not count against `WAITING_MAX.bytes`, because the limit of connections bounds their
- * memory.
+ * Answers up to this size that a client has not read yet do not count against `WAITING_MAX.bytes`.
+ * `WAITING_MAX.connections` already bounds their memory.
  */
 const SMALL_BYTES = 4_096;
 const HEADERS = Object.entries({
@@ -309,7 +309,8 @@ class Gateway {
 }
 
 async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
-  // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
+  // The first value comes from a linearizable read, so it is always current. A reader that connects again therefore
+  // needs no Last-Event-ID.
   for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
     if (!signal.aborted) yield { index, json: valueToJson(unwrapAnswer(decodeWatchAnswer(value, index)) ?? null) };
   }
@@ -357,7 +358,10 @@ function sendKeepalive(response: ServerResponse): void {
   if (response.headersSent && !response.writableNeedDrain) response.write(":\n\n");
 }
 
-/** Ends the stream with status 200, because an EventSource never reconnects after any other status. */
+/**
+ * Sends the error as the last event of the stream. The status is 200 despite the error, because an EventSource never
+ * reconnects after any other status.
+ */
 function sendFailure(response: ServerResponse, json: string): void {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
   if (response.writableNeedDrain) response.destroy();

@@ -174,8 +174,8 @@ export class Application {
   }
 
   /**
-   * Runs a method on an object, and returns its answer and changes. `sendBlockReason` says why a message cannot be sent
-   * right now, if so.
+   * Runs a method on an object, and returns its answer and changes. `sendBlockReason` is asked when the method sends a
+   * message. If the message cannot be sent right now, it returns the reason.
    */
   run(
     method: Method,
@@ -186,8 +186,8 @@ export class Application {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
-    // A query's answer may use the newest formats: it is not stored, and a new shard answers queries before it has
-    // raised its feature level.
+    // A query's answer may use the newest formats, whatever the shard's feature level, because it is not stored. This
+    // matters for a new shard, which answers queries before it has raised its feature level.
     const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
     const result = unchangedRunResult(NO_ANSWER);
     let running: MethodRun | undefined;
@@ -338,8 +338,8 @@ export class Application {
   }
 
   /**
-   * Whether to log the exceptions of calls. False if callers see the errors (`showErrors`) and no logger is configured,
-   * so that the same error is not printed as well.
+   * Whether to log the exceptions of calls. False if callers see the errors (`showErrors`) and no logger is configured.
+   * The default logger would only print the error that the caller already gets.
    */
   get #logsCalls(): boolean {
     return this.#options.showErrors !== true || !isDefaultLogger(this.#env.logger);
@@ -466,8 +466,8 @@ function requireSync(value: unknown, what: string): unknown {
 }
 
 /**
- * Returns an error message if a newer version of the type has built the shard's indexes. This can happen only below
- * feature level 4.
+ * Returns an error message if a newer version of the type than this host's has built the shard's indexes. This can
+ * happen only below feature level 4.
  */
 export function indexVersionBlockReason(
   { data }: ShardMachine,

@@ -100,7 +100,9 @@ export class Failures {
     if (this.#givenUp.length > FAILED_CALLS_KEPT) this.#givenUp.shift();
   }
 
-  /** The remembered failures of these shards. Clients before version 0.4 skip the effects among them. */
+  /**
+   * The remembered failures of these shards. The list includes failed effects, which clients before version 0.4 ignore.
+   */
   recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
     return [...this.#recent, ...this.#givenUp].filter(({ shardId }) => shardIds.includes(shardId));
   }

@@ -49,7 +49,10 @@ export type Invocation =
 export interface MethodTarget {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
-  /** The object as it is stored, before any of the commands that share this outcome have run. */
+  /**
+   * The object as it is stored. Consecutive commands on one object can share one outcome, and this is the object before
+   * any of them has run.
+   */
   readonly stored?: StoredObject | undefined;
   /** The time at which the object has expired. It is set while the overdue timers of the expired object run. */
   readonly expiredMs?: number | undefined;

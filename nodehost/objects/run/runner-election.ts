@@ -32,9 +32,9 @@ const ROUND_MS = 1_000;
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
- * How long the last replica with the old version keeps running commands when its host closes, before it withdraws its
- * announcement and so lets the new version take over. The delay matters if all hosts are being stopped, for example to
- * roll back: the hosts with the new version are gone by then, so they migrate no states.
+ * When the host of the last replica with the old type versions closes, that replica keeps running commands for this
+ * long. Then it withdraws its announcement, and so lets the new version take over. The delay matters if all hosts are
+ * being stopped, for example to roll back: the hosts with the new version are gone by then, so they migrate no states.
  */
 const LINGER_MS = 2_000;
 /**
@@ -43,6 +43,7 @@ const LINGER_MS = 2_000;
  */
 export const WITHDRAW_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
 
+/** Decides whether this replica is the runner of its shard, and announces the replica's type versions in the log. */
 export class RunnerElection {
   readonly #replica: ReplicaPort;
   readonly #job: BackgroundJob;
@@ -95,7 +96,8 @@ export class RunnerElection {
     const preferred = others
       .filter(([, other]) => takesPrecedence(other.versions, this.#own, written))
       .map(([id]) => id);
-    // A closing host may be about to be rolled back, so it must not take over as the runner and migrate states.
+    // A closing host may be about to be rolled back, so it must not take over as the runner and migrate states. It
+    // therefore keeps its last `#preferred`, instead of emptying that list.
     if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
     this.#standsInFor = others
       .filter(([, other]) => takesPrecedence(this.#own, other.versions, written))
@@ -105,7 +107,8 @@ export class RunnerElection {
   }
 
   /**
-   * Throws an OpError unless this replica is the runner. Returns false if it must `catchUp` before it runs commands.
+   * Throws an OpError unless this replica is the runner. Returns true if it may run commands now, and false if it must
+   * call `catchUp` first.
    */
   check(): boolean {
     const leader = this.#replica.leader();

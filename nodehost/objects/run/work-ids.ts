@@ -10,6 +10,7 @@ import type { Random } from "../../../shared/env/env.js";
 import { TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
+/** Generates the ids of effects, and the seeds of timers, alarms and messages, for one run of a task or a call. */
 export class TaskIdGenerator {
   readonly #task: Task | undefined;
   readonly #random: Pick<Random, "uuid">;

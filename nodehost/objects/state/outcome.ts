@@ -90,8 +90,9 @@ export interface Outcome {
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /**
- * A call of an applied entry, with its answer. Like `StoredObject`, it is a class because V8 would pretenure an object
- * literal: it would allocate every later one directly in the old generation of the heap.
+ * A call of an applied entry, with its answer. Like `StoredObject`, it is a class and not an object literal, because V8
+ * would pretenure the literal: it would allocate all later objects from that literal directly in the old generation of
+ * the heap.
  */
 export class AnsweredCall implements CallId {
   readonly client: string;
@@ -184,7 +185,10 @@ export class EntryReader {
   readonly #hasTaskChanges: boolean;
   readonly #hasAlarmProvenance: boolean;
   readonly #shared: (type: string) => string;
-  /** The type of the previous outcome. Most outcomes have the same type, and then need no new string. */
+  /**
+   * The object type of the previous outcome. Most outcomes have that same type, and then need no new string for its
+   * name.
+   */
   #type = "";
   #source: Source;
   readonly timeMs: number;

@@ -68,7 +68,7 @@ export const NEVER_SPLIT: SplitState = {
   children: [],
 };
 
-/** The result of an entry that a frozen shard has refused. It has changed nothing. */
+/** The result of an entry that a shard has refused because it is frozen for a split. The entry has changed nothing. */
 export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_MAX + 2 };
 
 /**
@@ -128,9 +128,9 @@ export function childOf({ children }: SplitState, key: string): ShardId {
 }
 
 /**
- * A child of a split inherits effect claims and version announcements, which name replicas of its parent or of an
- * earlier ancestor. Converts such a replica id to the id that the child stores, which cannot be mistaken for one of the
- * child's own replicas.
+ * Converts an inherited replica id to the id that the child of a split stores, which cannot be mistaken for one of the
+ * child's own replicas. The child inherits claims (which replica runs an effect) and announcements of type versions,
+ * and these name replicas of its parent or of an earlier ancestor.
  */
 export function toInheritedReplicaId(replicaId: number): number {
   return replicaId === 0 || isInheritedReplicaId(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;

@@ -47,7 +47,7 @@ export interface TaskResult {
   readonly error: string;
 }
 
-/** The tasks of one method whose last run has thrown. */
+/** A method of an object type, with those of its tasks that threw in their last run. */
 export interface FailingMethod extends Pick<Message, "type" | "name"> {
   readonly all: Set<Task>;
   stopped: number;
@@ -181,7 +181,10 @@ export class TaskStore {
     this.#listener?.onTask(task);
   }
 
-  /** Gives every task a provenance, when the shard reaches feature level 4. The listener is not notified. */
+  /**
+   * Gives every task a provenance (a type version and a seed for ids), when the shard reaches feature level 4. The
+   * listener is not notified.
+   */
   addProvenance(): void {
     for (const old of this.#tasks.values()) {
       this.#track(old, -1);

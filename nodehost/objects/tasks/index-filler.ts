@@ -34,8 +34,8 @@ export class IndexBuilder {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   /**
-   * The progress of retrying the objects whose index function has failed, by the index's key prefix: the next object
-   * key, or null if the retry is done.
+   * The progress of retrying the objects whose index function has failed. The map's key is the index's key prefix. The
+   * value is the next object key to retry, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
 
@@ -53,8 +53,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it returns only the
-   * index declarations of feature level 4.
+   * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it builds no index
+   * values, and returns only index declarations. Those exist as separate steps only from feature level 4 on.
    */
   next(isFull: boolean): IndexBuildStep | undefined {
     const { definitions, level } = this.#replica.machine;
@@ -118,8 +118,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Returns the next step at feature level 3, where all indexes of a type are declared and built together, and never by
-   * an older version.
+   * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
+   * together, and never by code that is older than the version which has written the type's objects.
    */
   #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;

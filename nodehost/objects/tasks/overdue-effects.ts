@@ -32,7 +32,10 @@ interface Wait {
 /** Tracks the effects that must be waited for before an expired object is removed, and for how long. */
 export class OverdueEffects {
   readonly #replica: Pick<ReplicaPort, "env" | "machine">;
-  /** What each object's expiry is waiting for, by the object's incarnation. */
+  /**
+   * What each object's expiry is waiting for, by the object's incarnation (an id that changes when an object is removed
+   * and created again).
+   */
   readonly #waits = new Map<number, Wait>();
   /**
    * The objects whose overdue timers are running right now, each by its incarnation: the id that distinguishes an
@@ -92,7 +95,10 @@ export class OverdueEffects {
     return this.#waits.get(incarnation)?.effects.keys() ?? [];
   }
 
-  /** The time left for retries and for the effects that follow. Undefined if the expiry has not waited yet. */
+  /**
+   * The time that the object's expiry still waits for retries of its effects, and for the effects that their `done` and
+   * `failed` handlers start. Undefined if the expiry has not waited yet.
+   */
   leftMs(incarnation: number): number | undefined {
     const wait = this.#waits.get(incarnation);
     return wait && Math.max(0, wait.endMs - this.#replica.env.now());

@@ -27,9 +27,9 @@ const SLEEP_MAX_MS = 1_000;
 /** Interval at which waiting tasks are checked for free capacity. */
 const ROOM_POLL_MS = 100;
 /**
- * A task may have crashed other hosts if it is `OVERDUE_MS` late when a replica becomes the runner, or if it is already
- * suspected of a crash. In both cases the task scheduler pauses for `REPORT_MS`, so that these hosts can report the
- * task after their restart.
+ * A task may have crashed other hosts in two cases: it is `OVERDUE_MS` late when a replica becomes the runner, or it is
+ * already suspected of a crash. In both cases the task scheduler pauses for `REPORT_MS`. That gives these hosts time to
+ * restart, and to report which task they were running when they crashed.
  */
 const OVERDUE_MS = 3_000;
 const REPORT_MS = 1_500;

@@ -183,7 +183,7 @@ export class SimFile {
   }
 }
 
-/** Picks one of the contents, or mixes sectors of several. */
+/** Returns the content that a block has after a crash. Picks one of its `contents`, or mixes sectors of several. */
 function survivor(contents: readonly Uint8Array[], random: () => number): Uint8Array {
   const pick = () => contents[Math.floor(random() * contents.length)] ?? ZERO_BLOCK;
   if (random() < 0.6) return pick();

@@ -271,9 +271,9 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#endPause = new AbortController();
       if (signal.aborted) return;
-      // Wait before the next search. Two pauses run in parallel. Failing calls may need a newer registry, so they can
-      // end the second, longer pause (`hurry`). The first pause remains, and is the same as between the retries of a
-      // call.
+      // Wait before the next search, until two parallel pauses have both ended. The first is the same as between the
+      // retries of a call. The second is longer, and failing calls can end it early (`hurry`), because they may need a
+      // newer registry.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),

@@ -18,8 +18,8 @@ export interface Origin<Client> {
 }
 
 /**
- * The key of a boolean property of the client, which is true from the state `refused` until the next connection is
- * open.
+ * The key of a boolean property of the client. It becomes true when the server does not know the user (the connection
+ * state `refused`), and stays true until the next connection is open.
  */
 export const IS_LOGGED_OUT = Symbol.for("drumline.isLoggedOut");
 

@@ -37,8 +37,8 @@ export interface AttachOptions {
   readonly types: readonly ObjectDefinition[];
   /**
    * Returns the name that objects see as `caller`. If it returns no name, or throws a `Refusal`, the client is refused.
-   * After any other exception, the client tries again. It is called again with the same request for as long as the
-   * connection is open.
+   * After any other exception, the client tries again. For as long as the connection is open, `authenticate` is called
+   * again with the same request, every `recheckMs`.
    */
   readonly authenticate: (request: IncomingMessage) => Login | PromiseLike<Login>;
   /** Origins whose pages may connect besides the server's own, such as `https://app.example`. */
