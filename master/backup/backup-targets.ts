@@ -83,7 +83,8 @@ export function createDirectoryTarget(
     async finish(manifest) {
       const made = { name: id, mastersOnly: manifest.mastersOnly, keep };
       await writeManifest(files, directory, manifest).catch(async (error: unknown) => {
-        // The disk may be full of earlier failed backups, so remove those before giving up.
+        // The disk may be full of earlier failed backups. Remove those, so that the next backup has space, and then
+        // report the error.
         await pruneIncomplete(files, base, made);
         throw error;
       });

@@ -75,6 +75,7 @@ import type {
   ShardSpec,
 } from "./state/types.js";
 
+/** The newest version of the encoding of commands. */
 export const COMMAND_VERSION = 2;
 
 /**
@@ -366,7 +367,10 @@ export function decodeCommand(bytes: Uint8Array): Command {
   return command;
 }
 
-/** Object literals are evaluated from left to right, so the order of the fields is the order of the bytes. */
+/**
+ * The decoder of each kind of command. Object literals are evaluated from left to right, so the order of the fields is
+ * the order of the bytes.
+ */
 const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) => Command } = {
   initDeployment: (r) => ({ kind: "initDeployment", deploymentId: r.u64(), atMs: r.u64() }),
   registerHost: (r) => ({ kind: "registerHost", host: readHostFacts(r), atMs: r.u64() }),

@@ -73,7 +73,8 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     ] as const;
     const what = { operationId: state.nextOperationId, kind: "recover", shardId, reason, steps } as const;
     state.nextOperationId += 1;
-    // This takes two calls, because `putShard` deletes the previous operation only if it is not given a new operation.
+    // The first call deletes the shard's previous operation, and the second stores the new one. One call is not enough,
+    // because `putShard` deletes the previous operation only if it is not given a new operation.
     state.putShard({ ...shard, operationId: 0 });
     state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
   }

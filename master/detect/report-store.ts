@@ -60,8 +60,8 @@ export interface ReportView {
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /**
-   * Returns the highest fencing token of each host, including hosts that have only sent deltas (partial reports) and no
-   * full report.
+   * Returns the highest fencing token (a master's lineage and term) that each host has obeyed. It includes hosts that
+   * have only sent deltas (partial reports) and no full report.
    */
   obeyedFences(): Iterable<HighestMasterFence>;
   all(): IterableIterator<HostReport>;

@@ -32,8 +32,8 @@ const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
 /**
  * Number of lost probes (messages that this master sends to itself over NATS) after which this master switches to
- * another NATS server. Together, these probes take less time than the detector's `probeTimeoutMs`, so that a successful
- * switch does not interrupt this master.
+ * another NATS server. Together, these probes take less time than the detector's `probeTimeoutMs`. So if the switch
+ * succeeds, the detector never concludes that this master receives no messages.
  */
 const MOVE_AFTER_PROBES = 3;
 /**

@@ -44,7 +44,10 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   return actions;
 }
 
-/** Plans the command that clears the "lost" flag of hosts that report again, so that they count in outages again. */
+/**
+ * Plans the command that clears the "lost" flag of hosts that report again. The detection of outages ignores a silent
+ * host with this flag, so without the command their next silence would not count.
+ */
 function returns(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;
   const hostIds: HostId[] = [];

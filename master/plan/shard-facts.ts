@@ -23,7 +23,8 @@ export interface ShardFacts {
    */
   readonly leader: LeaderClaim | undefined;
   /**
-   * Set if the leader reports a newer membership than the confirmed one. Shard 0 must record it before any other step.
+   * Set if the leader reports a newer membership than the confirmed one, which is the membership that shard 0 has
+   * recorded. Shard 0 must record the newer membership before any other step.
    */
   readonly toConfirm: Membership | undefined;
   readonly inconsistent: string;

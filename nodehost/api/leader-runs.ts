@@ -150,7 +150,8 @@ class Runner {
       if (!signal.aborted) return;
       throw new OpError("DL_ERR_NOT_LEADER", `this run of whileLeader, in term ${term} of shard ${shardId}, has ended`);
     };
-    // Yields to the event loop first. Otherwise a run that retries without a pause would block its host.
+    // Rejects a call of a run that has ended, but yields to the event loop first. Otherwise a run that retries the call
+    // without a pause would block its host.
     const rejectEnded = async (): Promise<void> => {
       await pause(this.#parts.env.timers, 1);
       checkRunning();

@@ -4,8 +4,9 @@
  * Invariants: a reader only returns committed and durable entries, and it stops working when its replica stops, even if
  * the replica is started again.
  *
- * Once a replica has a reader, the size of its log in bytes no longer triggers snapshots. But a reader does not keep
- * entries from being compacted: if it falls behind, it gets DL_ERR_OUT_OF_RANGE.
+ * Once a replica has a reader, the size of its log in bytes no longer triggers snapshots, so that the reader may lag by
+ * a known number of entries. But a reader does not keep entries from being compacted: if it falls behind, it gets
+ * DL_ERR_OUT_OF_RANGE.
  */
 
 import type { Env } from "../../shared/env/env.js";

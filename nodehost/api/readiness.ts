@@ -28,7 +28,7 @@ const READS_MAX = 256;
 const LEADERLESS_TIMEOUTS = 3;
 /**
  * How long the host stays unready for a problem whose cause may be a peer and not this host. It is longer than the
- * usual DNS cache time of 30 s.
+ * usual DNS cache time of 30 s, during which peers may still use this host's old address.
  */
 export const PEER_PROBLEM_WAIT_MS = 60_000;
 const NAMED_MAX = 20;

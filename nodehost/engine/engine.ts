@@ -477,7 +477,10 @@ export class Engine {
     events({ ...refusal, type: "directoryRefused" });
   }
 
-  /** Resolves when every restarted replica has asked its peers about this data directory, or could not reach them. */
+  /**
+   * Resolves when every restarted replica has asked its peers whether they know it on another data directory, or could
+   * not reach them.
+   */
   whenAsked(): Promise<void> {
     return this.#peers.whenAsked();
   }

@@ -11,7 +11,10 @@ import { availableMemoryBytes } from "../../shared/env/heap.js";
 
 /** Minimum time between two samples of the page fault count, which needs a system call that visits every thread. */
 const SAMPLE_MS = 10;
-/** If the previous sample is older than this, the absence of page faults says nothing about the page cache. */
+/**
+ * If the previous sample is older than this, the absence of page faults says nothing about the page cache. The files
+ * are then assumed not to be cached.
+ */
 const PAUSE_MS = 10_000;
 /**
  * The break-even point of prefetching: one page fault, which waits for the disk, costs about as much as needlessly
@@ -19,9 +22,9 @@ const PAUSE_MS = 10_000;
  */
 const READS_PER_FAULT = 32;
 /**
- * Thresholds for `#debt`, a score that page faults raise and reads lower. Prefetching is on above `cold`, and `max` is
- * the score's upper limit. A few stray page faults do not turn prefetching on, and about 2,000 reads without a fault
- * turn it off.
+ * Thresholds for `#debt`, a score that rises with page faults and falls with reads. Prefetching is on above `cold`, and
+ * `max` is the score's upper limit. A few stray page faults do not turn prefetching on, and about 2,000 reads without a
+ * fault turn it off.
  */
 const DEBT = { cold: 4 * READS_PER_FAULT, max: 64 * READS_PER_FAULT };
 /** The files are loaded only if they take at most this share of the available memory. */

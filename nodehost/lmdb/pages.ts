@@ -1,9 +1,11 @@
 /**
  * The layout of LMDB's pages, for the code that warms the page cache. The functions may throw on a damaged page.
  *
- *   page  u16 flags at 18, u16 twice the number of nodes at 20, from 24 the u16 offset of each node after this header
- *   node  in a branch u48 child page. In a leaf u32 size of the value, u16 flags, u16 size of the key, key, and the value
- *         or the u64 number of its first page
+ *   page         u16 flags at byte 18, u16 twice the number of nodes at byte 20, and from byte 24 on a u16 offset
+ *                for each node, counted from the end of this header
+ *   branch node  u48 child page
+ *   leaf node    u32 size of the value, u16 flags, u16 size of the key, the key, and then either the value or the
+ *                u64 number of its first page
  */
 
 /** Byte offsets in a page's header, the size of that header, and the flag bits of branch and leaf pages. */

@@ -1,8 +1,8 @@
 /**
- * Brings the pages of an LMDB file into the page cache, ahead of a scan of all its records. The kernel's read-ahead is
- * off, because it would read hundreds of kilobytes for every uncached record, and lmdb cannot move a cursor on another
- * thread. So this module follows the B-tree with ordinary reads. It loads one group of pages (a "window") at a time,
- * and reads the pages of each window in file order.
+ * Brings the pages of an LMDB file into the page cache, ahead of a scan of all its records. Two simpler ways are not
+ * available. The kernel's read-ahead is off, because it would read hundreds of kilobytes for every uncached record. And
+ * lmdb cannot move a cursor on another thread. So this module follows the B-tree with ordinary reads. It loads one
+ * group of pages (a "window") at a time, and reads the pages of each window in file order.
  *
  * Invariant: this is only a hint. No byte that it reads reaches a caller. On anything unexpected, such as damage or
  * another platform's layout, it stops, and the scan loads its pages through page faults.
@@ -27,7 +27,10 @@ import {
  */
 const WINDOW_BYTES = 32 * 1024 * 1024;
 const BRANCHES_AT_ONCE = 256;
-/** Reading across a gap of this size costs less than a second read. */
+/**
+ * The largest size of one read, the largest gap between two wanted pages that one read may span, and the number of
+ * concurrent reads. Reading across a gap of `gapBytes` costs less than a second read.
+ */
 const READ = { bytes: 512 * 1024, gapBytes: 64 * 1024, atOnce: 2 };
 
 class ReadAhead {

@@ -21,9 +21,12 @@ type Db = RootDatabase<Buffer, Buffer>;
 const FILE = "data.mdb";
 const COPY = "rewrite";
 const KEYS = { keyEncoding: "binary" } as const;
-/** Freeing less than this is not worth delaying the start. */
+/** A rewrite delays the start of the replica, which is not worthwhile if it frees less than this. */
 const GAIN_BYTES_MIN = 1024 * 1024;
-/** Extra space for the pages that the copy's own commits leave free. */
+/**
+ * The free disk space that a copy needs beyond the size of its records, for the pages that its own commits leave unused
+ * in the new file.
+ */
 const MARGIN_BYTES = 256 * 1024;
 /** Limits of one transaction of the copy. */
 const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };

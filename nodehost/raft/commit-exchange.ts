@@ -1,7 +1,7 @@
 /**
- * Exchanges the commit index between members that have no leader. A member that does not know that a membership change
- * is committed counts votes by the old membership, and could wait forever for the votes of removed members. TiKV's Raft
- * does the same with extra fields in its vote messages.
+ * Exchanges the commit index between members that have no leader. Without the exchange, a member may not know that a
+ * membership change is committed. It then counts votes by the old membership, and could wait forever for the votes of
+ * removed members. TiKV's Raft exchanges the index too, with extra fields in its vote messages.
  */
 import { defined } from "../../shared/assert.js";
 import { type CommitNewsMessage, MessageType } from "../../shared/raft/message.js";

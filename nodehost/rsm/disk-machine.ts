@@ -78,7 +78,8 @@ export class OnDiskStateMachineManager {
       return;
     }
     await source.finish();
-    // The state machine has this state already, but maybe not durably. Sync: the log entries that led to it are gone.
+    // The state machine has this state already, but maybe not durably. Sync it, because the log entries that led to
+    // this state are gone and could not be replayed after a crash.
     await this.sync();
   }
 

@@ -3,8 +3,10 @@
  *
  *   header   8 "DLSNAPSH"   u32 version   u32 header length (whole)   u32 flags   u32 zero
  *            u32 meta length, meta (as in log records; size 0 and directory "" because the file does not know them)
- *            u32 session area length (version 1: 0)   version 2 and 3, in 4 if it is not 0: u32 crc of the session area
- *            version 3, in 4 with flag 2: u64 machine index   u32 crc of all before it
+ *            u32 session area length (version 1: 0)
+ *            u32 crc of the session area (only in versions 2 and 3, and in version 4 if that length is not 0)
+ *            u64 machine index (only in version 3, and in version 4 with flag 2)
+ *            u32 crc of all before it
  *   sessions from version 2: the session area, as sessions.ts writes it
  *   block    u32 crc of all after it   u32 payload length (1 … 262144)   u32 ordinal (0, 1, …)   payload
  *   files    version 4 with flag 8: one more block with the list of external files (see snapshot-files.ts); 0x80000000
@@ -20,9 +22,12 @@
  *
  * The writer uses the lowest version that can express the content, so that older readers refuse only files that they
  * would misread: 1 without sessions, 2 with sessions, 3 for an on-disk state machine, 4 for compression or external
- * files. For an in-memory state machine, the header of version 4 is as long as the header of version 1 or 2, because it
- * overwrites that header when the state machine has added files. Ordinals and the chained checksum detect moved,
- * missing and repeated blocks.
+ * files.
+ *
+ * An in-memory state machine may add files after a header of version 1 or 2 has been written. A header of version 4
+ * then overwrites it, so for such a state machine both headers have the same length.
+ *
+ * Ordinals and the chained checksum detect moved, missing and repeated blocks.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";

@@ -277,9 +277,9 @@ class FileSnapshotStore implements SnapshotStore {
   }
 
   /**
-   * Returns the size of the snapshot at `path`, if a complete one of the same state exists. That happens if it was sent
-   * twice, or if its record was not written. It must not be replaced, because a record in the log may refer to it.
-   * Anything else under that name is removed.
+   * Returns the size of the snapshot at `path`, if a complete snapshot of the same state exists there. That happens if
+   * the snapshot was sent twice, or if its record in the log was not written. Such a snapshot must not be replaced,
+   * because a record in the log may refer to it. Anything else at `path` is removed.
    */
   async #existingSize(path: string, header: SnapshotHeader): Promise<number | undefined> {
     if (!(await this.#files.exists(path))) return undefined;

@@ -153,7 +153,7 @@ export class Peer implements ConnectionOwner {
     this.#write(connection, now, durableSequence);
   }
 
-  /** Breaks the connection if the receiver has not acknowledged bytes in time. */
+  /** If the receiver has not acknowledged bytes in time, breaks the connection and returns true. */
   #isDead(connection: Connection, now: TimeMs): boolean {
     if (this.#unackedSince === 0 || now - this.#unackedSince <= this.#core.limits.ackTimeoutMs) return false;
     connection.fail(new OpError("DL_ERR_UNREACHABLE", "bytes were not acknowledged in time"));

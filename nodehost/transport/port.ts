@@ -117,7 +117,10 @@ export interface TransportStats {
 
 /** Messages and snapshots between hosts. May lose, duplicate and reorder messages, but never changes them. */
 export interface Transport {
-  /** Starts to accept connections. Resolves to the bound address. DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS. */
+  /**
+   * Starts to accept connections. Resolves to the bound address. Rejects with DL_ERR_ADDRESS_IN_USE or
+   * DL_ERR_INVALID_ADDRESS.
+   */
   start(handler: TransportHandler): Promise<{ readonly raftAddress: string }>;
   /**
    * Buffers a message. Never blocks or throws; drops it if the peer is unreachable or its buffer is full. With
@@ -139,9 +142,9 @@ export interface Transport {
   /** Id of the host that answers at `target`, while a connection to it is open. */
   hostAt(target: Target): HostId | undefined;
   /**
-   * Hello of the host that answers at `target`, which also identifies its incarnation. Without this method, two cases
-   * look the same when a known host id appears at a new address: the host has moved, or a second host runs on a copy of
-   * its data directory.
+   * Hello of the host that answers at `target`, which also identifies its incarnation. When a known host id appears at
+   * a new address, this distinguishes two cases that otherwise look the same: the host has moved, or a second host runs
+   * on a copy of its data directory.
    */
   peerAt?(target: Target): Hello | undefined;
   /**

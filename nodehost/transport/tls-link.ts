@@ -11,7 +11,7 @@ import { type Certificates, isHostCertificate } from "../../shared/tls/index.js"
 /** The settings for mutual TLS between hosts. */
 export interface TransportTls {
   readonly certificates: Pick<Certificates, "current" | "follow">;
-  /** Requires the dialed name or address in the peer's certificate. */
+  /** If true, the peer's certificate must contain the name or address that this host has dialed. */
   readonly checkHostName: boolean;
 }
 

@@ -26,10 +26,10 @@ import type {
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /**
- * Lets TypeScript infer the type parameters that occur in `Sites`, and then evaluates to `unknown`. So `Sites` is not
- * used as the contextual type of the functions in the definition, which TypeScript 5.5 could not combine with
- * `OwnParts`. The type evaluates to `Sites` only if `Parts` stays `never`, which happens only if the caller gives
- * explicit type arguments.
+ * Lets TypeScript infer the type parameters that occur in `Sites`, and then evaluates to `unknown`. This keeps `Sites`
+ * from becoming the contextual type of the functions in the definition. TypeScript 5.5 could not combine that
+ * contextual type with `OwnParts`. The type evaluates to `Sites` only if `Parts` stays `never`, which happens only if
+ * the caller gives explicit type arguments.
  */
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 

@@ -1,8 +1,9 @@
 /**
  * A watched query of an object, and its answers, as the bytes that the gRPC call Watch carries.
  *
- *   query   text type, text key, text name, bytes of the arguments, text caller, u8 1 if it needs a schema, 2 if it is
- *           from a web server's own code, which hosts before 0.4 read as 0
+ *   query   text type, text key, text name, bytes of the arguments, text caller, u8 origin
+ *   origin  1 if the query needs a schema, 2 if it is from a web server's own code, otherwise 0. Hosts before 0.4
+ *           read 2 as 0
  *   answer  text code of the refusal ("": the query returned), bytes of the value
  */
 

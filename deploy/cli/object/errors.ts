@@ -110,7 +110,7 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
   // A shard returns only its newest failures. If one of them was already printed, the list reaches back to the previous
-  // poll. So a failure can have been missed only if all that its shard has returned are new.
+  // poll. So a shard's failure can have been missed only if every failure that this shard has returned is new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;

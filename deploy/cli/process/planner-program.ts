@@ -1,4 +1,7 @@
-/** The child process that loads a planner module and calls it. Arguments: its path, and the master's process id. */
+/**
+ * The child process that loads a planner module and calls it. Arguments: the module's path, and the master's process
+ * id.
+ */
 import { existsSync } from "node:fs";
 import { pathToFileURL } from "node:url";
 import { isMainThread, Worker, workerData } from "node:worker_threads";

@@ -11,7 +11,10 @@ const CPU_GAP_PERCENT = 30;
 /** A shard counts as hot if its CPU use is at least `HOT_PERCENT`, and as idle if it is below `IDLE_PERCENT`. */
 export const HOT_PERCENT = 5;
 const IDLE_PERCENT = 0.5;
-/** A shard moves only if its CPU use is at most this fraction of the difference between the two hosts. */
+/**
+ * A shard's leadership moves to a less busy host only if the shard's CPU use is at most this fraction of the difference
+ * between the two hosts. For example, between hosts at 80 % and 40 %, a shard may use at most 30 %.
+ */
 const GAP_SHARE_MAX = 0.75;
 
 /** True if the CPU use of the hosts differs by `CPU_GAP_PERCENT` or more. Hosts that report no CPU use are ignored. */
@@ -70,9 +73,9 @@ export class CpuLoads {
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
     if (percent < IDLE_PERCENT || there <= here) return false;
     if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
-    // On a slower machine the shard would cost more than estimated. So a host from which a hot shard was moved away
-    // takes no load from a less busy host. This lasts for a cooldown, which is renewed for as long as balancing keeps
-    // trying to give the host such load.
+    // The target may be a slower machine, on which the shard would cost more than estimated. So a host from which a hot
+    // shard was moved away takes no load from a less busy host. This lasts for a cooldown, which is renewed for as long
+    // as balancing keeps trying to give the host such load.
     const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
     if (memory.isCooling(relieved)) memory.startCooldown(relieved);
     return memory.isCooling(relieved);

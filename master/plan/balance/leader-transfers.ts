@@ -23,8 +23,8 @@ import type { Wait } from "../waits.js";
 import { isHostFaster } from "./slow-hosts.js";
 
 /**
- * Some steps want the leadership to move before they run. They wait for that for at most `TRANSFER_RETRIES` ×
- * `retryMs`.
+ * Some steps of an operation want the leadership to move before they run. They wait for the transfer for at most
+ * `TRANSFER_RETRIES` × `retryMs`.
  */
 const TRANSFER_RETRIES = 4;
 

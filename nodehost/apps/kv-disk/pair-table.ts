@@ -41,8 +41,8 @@ import {
 import { corrupt, type OpenedKvTable, openTable, type PairDb, readError } from "./table-open.js";
 
 /**
- * A layer, which is a set of changes in memory, is written to LMDB at this size at the latest, so that one transaction
- * blocks this thread only briefly.
+ * A layer, which is a set of changes in memory, is written to LMDB no later than when it reaches one of these two
+ * limits, so that one transaction blocks this thread only briefly.
  */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
@@ -194,7 +194,8 @@ export class PairTable implements KvPairs {
     if (!this.isFull) return undefined;
     const busy = this.#flushing;
     if (busy === undefined) {
-      // Callers that need durability call `flush` again and get the error there.
+      // Ignore an error of this background flush. Callers that need durability call `flush` again and get the error
+      // there.
       this.flush().catch(() => {});
       return undefined;
     }

@@ -46,7 +46,7 @@ export class StateHash {
   #a: number;
   #b: number;
 
-  /** `sum` is the sum of the pairs that exist already. */
+  /** `sum` is the sum of the hashes of the pairs that exist already. */
   constructor(sum: PairHash = { a: 0, b: 0 }) {
     this.#a = sum.a;
     this.#b = sum.b;

@@ -3,8 +3,9 @@
  * measure. The same answer decides about proposals, calls of objects, leader handovers, entries from other leaders, and
  * reports.
  *
- * The strictest row decides, and among equally strict rows the first. One exception: objects that are limited to deletions
- * may delete however long the log is, because deleting is what ends the shortage.
+ * If several shortages apply, the strictest row decides, and among equally strict rows the first. There is one
+ * exception. If another shortage limits objects to deletions, they may delete however long the log is, because deleting
+ * is what ends that shortage.
  */
 import type { AcceptedWrites, RefusalCause } from "../../../shared/types/capacity.js";
 

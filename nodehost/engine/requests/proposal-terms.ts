@@ -53,7 +53,8 @@ export class ProposalTerms {
   }
 
   /**
-   * An entry of `term` was applied. Returns the proposals of earlier terms, which are lost unless they were applied.
+   * Must be called when an entry of `term` was applied. Returns the proposals of earlier terms. Those of them that have
+   * not been applied by now are lost.
    */
   applied(term: Term): LostProposalRange | undefined {
     const firstSequence = this.#from;

@@ -57,7 +57,8 @@ export class WaitingProposals {
     entry.sequence = Math.min(entry.sequence, sequence);
     entry.count += count;
     this.#count += count;
-    // None of the request's commands is in a log, so canceling it is again certain to have no effect on the shard.
+    // If all of the request's commands wait here, none of them is in a log. Canceling the request is then certain to
+    // have no effect on the shard, as it was before the request was passed to the Raft core.
     if (entry.count === request.count) request.handedOver = false;
   }
 

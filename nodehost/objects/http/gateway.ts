@@ -211,7 +211,7 @@ class Gateway {
     }
   }
 
-  /** Sends the call to its shard. Only a POST gets a call id, so a GET cannot run a command. */
+  /** Sends the call to its shard. A command needs a call id. Only a POST gets one, so a GET cannot run a command. */
   #call(route: Route, call: ObjectCall, request: IncomingMessage, signal?: AbortSignal): Promise<ObjectAnswer> {
     if (request.method !== "POST") return route.call(call, signal);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
@@ -326,8 +326,8 @@ const EVENT_HEADERS = {
 };
 
 /**
- * Resolves when the socket has accepted the server-sent event, so at most one event waits for a reader that does not
- * read. The watch keeps only its newest answer. `json` is one line.
+ * Writes one server-sent event, and resolves when the socket has accepted it. So if a reader stops reading, at most one
+ * event waits for it here. Meanwhile the watch keeps only its newest answer. `json` must be a single line.
  */
 async function sendEvent(
   response: ServerResponse,

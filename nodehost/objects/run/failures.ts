@@ -1,11 +1,12 @@
 /**
  * Keeps the details of a run that has thrown, for operators. Callers only learn the id of an exception.
  *
- * A failing alarm or message carries these details in its own text, in the shard's state, so that they outlive the host
- * that ran it. Failed calls change no state: each host remembers its last ones in memory.
+ * A failing alarm or message carries these details in its own error text, in the shard's state, so that they outlive
+ * the host that ran it. Failed calls change no state: each host remembers its last ones in memory.
  *
- * Invariant: details leave a host only through operations that need role admin. They are stored from feature level 3
- * on, because a host of version 0.2 shows the whole text of a task to role operate.
+ * Invariant: details leave a host only through operations that need the role `admin`. They are stored in the shard's
+ * state only from feature level 3 on, because a host of version 0.2 shows a task's whole error text to the role
+ * `operate`.
  */
 
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
@@ -114,7 +115,10 @@ export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUpEffect, "
   return { kind: "effect", shardId, type, key, name, args, id, ...readTaskError(error), failures, givenUp: reason };
 }
 
-/** Splits the stored text of a task into what its caller would have been told, and the details if it has any. */
+/**
+ * Splits the error text that is stored with a task into two parts: the error as a caller would see it, and the details
+ * for operators, if there are any.
+ */
 export function readTaskError(stored: string): { readonly error: string } & Partial<FailureDetails> {
   const at = stored.lastIndexOf(SEPARATOR);
   const [timeMs, hostId, text, stack] = at < 0 ? [] : listOf(stored.slice(at + 1));

@@ -1,6 +1,6 @@
 /**
  * The pause before a task or an effect runs again. It has jitter, so that work that has failed together is not retried
- * together. A random number of 0 gives the pause without jitter, on which `TestObjects` relies.
+ * together. If the random number is 0, the pause has no jitter. `TestObjects` relies on that.
  */
 import { backoffMs } from "../../../shared/backoff.js";
 import { SLOTS, slotOf } from "../../../shared/codec/slots.js";

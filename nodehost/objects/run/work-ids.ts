@@ -1,9 +1,10 @@
 /**
  * The ids of effects, and the seeds of timers, alarms and messages. Those that a call creates are random. Those that a
- * task creates derive from the task's seed, so a timer that fires again after a restore starts effects with the same ids,
- * however many timers, messages and effects lie in between.
+ * task creates derive from the task's seed. So if a timer fires again after a restore from a backup, it starts effects
+ * with the same ids as the first time. That also holds for effects that it starts indirectly, however many timers,
+ * messages and effects lie in between.
  *
- * The input of the hash must never change: a backup of one release is restored under another.
+ * The input of the hash must never change, because a backup of one release may be restored under another.
  */
 import { createHash } from "node:crypto";
 import type { Random } from "../../../shared/env/env.js";

@@ -2,17 +2,24 @@
  * The log entry with the outcomes of commands that have run: answers, changes of the states, alarms and messages.
  *
  *   outcomes varint time, varint count, each an outcome
- *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
- *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
- *            entry of data outcomes, data (data-changes.ts); in one of task outcomes, data and changes of
- *            tasks (task-changes.ts), and its sent messages are envelopes (task.ts); in one of alarm outcomes also u8 1
- *            and the provenance of the alarm (provenance.ts), or u8 0; state
+ *   outcome  text type, text key, varint revision, varint version
+ *            varint count, calls
+ *            varint count, tasks
+ *            varint count, sent messages (entry.ts); from `TaskOutcomes` on they are envelopes (task.ts)
+ *            varint alarm (0: as it is, 1: none, otherwise its time + 2)
+ *            from `DataOutcomes` on: data (data-changes.ts)
+ *            from `TaskOutcomes` on: changes of tasks (task-changes.ts)
+ *            in `AlarmOutcomes`: u8 1 and the provenance of the alarm (provenance.ts), or u8 0
+ *            state
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
- *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
+ *   bound    a call from `BoundOutcomes` on. A client that is not "" is followed by text caller and u8 1 if it is
  *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
  *   answer   u8 kind, text code, bytes of the value
  *   state    u8 StateChange, varint size, bytes: changes in a row (draft.ts), or the whole state (value.ts)
+ *
+ * Each kind of entry includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`, `DataOutcomes`,
+ * `TaskOutcomes`, `AlarmOutcomes`.
  */
 import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";

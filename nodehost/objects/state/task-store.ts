@@ -66,7 +66,10 @@ const MESSAGE_BYTES = 300;
 
 /** Observes the tasks of the local replica. */
 export interface TaskListener {
-  /** Called for a new task, and when an effect has changed or its claim was repeated. */
+  /**
+   * Called for a new task, and when an effect has changed. Also called when a replica repeats its claim of an effect,
+   * which says that its attempt still runs.
+   */
   onTask(task: Task): void;
   /** Called when an effect or its result is gone. */
   onEffectGone(task: Task): void;
@@ -78,6 +81,7 @@ export interface TaskListener {
  */
 export type LegacyProvenanceFactory = (task: NewTask, dueMs: number) => Provenance | undefined;
 
+/** The pending tasks of one shard, which are part of its replicated state. */
 export class TaskStore {
   readonly #tasks = new Map<number, Task>();
   /** The alarms, by object type and key. */
@@ -91,7 +95,10 @@ export class TaskStore {
   readonly effectBudget = new EffectBudget();
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
-  /** Tasks that were running when a process crashed, with the id of the first such process (crash-guard.ts). */
+  /**
+   * Maps the id of each task that was running when a process crashed to the id of the first such process
+   * (crash-guard.ts).
+   */
   suspects = new Map<number, number>();
   #messageBytes = 0;
   #parkedBytes = 0;

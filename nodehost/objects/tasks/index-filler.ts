@@ -30,6 +30,7 @@ export interface IndexBuildStep {
   readonly onDone?: () => void;
 }
 
+/** Creates the log entries that declare and build a shard's indexes, one step at a time. */
 export class IndexBuilder {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
@@ -119,7 +120,7 @@ export class IndexBuilder {
 
   /**
    * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
-   * together, and never by code that is older than the version which has written the type's objects.
+   * together, and never by an older version than the highest one that has written a state of the type.
    */
   #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;

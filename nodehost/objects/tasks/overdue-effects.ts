@@ -1,9 +1,10 @@
 /**
- * Tracks the effects that an expiry waits for, and for how long. These are the effects of the object's overdue timers
- * and alarm, and those that have waited for their version.
+ * Tracks the effects that an expired object's removal (its expiry) waits for, and for how long. These are the effects
+ * of the object's overdue timers and alarm, and the effects that have waited for a host with the type version that they
+ * need.
  *
- * Each gets its first attempt, however long it waits for a slot. Retries, and the effects that `done` and `failed`
- * start in turn, have until `timeoutMs` after the beginning of that attempt.
+ * Each of these effects gets its first attempt, however long it waits for a slot in which to run. Retries, and the
+ * effects that `done` and `failed` start in turn, have until `timeoutMs` after the beginning of that attempt.
  *
  * Any runner can identify these effects from the log, because their ids are above the id of the expiry's task
  * (expirer.ts). The exception is an effect that was started before the expiry became a task: only the runner that ran
@@ -59,7 +60,7 @@ export class OverdueEffects {
 
   /**
    * Must be called when an effect has ended. If the object has expired, its deadline keeps running for the follow-up
-   * effects.
+   * effects, which the effect's `done` or `failed` handler may start.
    */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
@@ -82,7 +83,10 @@ export class OverdueEffects {
     }
   }
 
-  /** True if the expiry waits for this effect, which may therefore still call its expired object. */
+  /**
+   * True if the object's expiry waits for this effect. Such an effect may still call its object, although the object
+   * has expired.
+   */
   includes(expiry: Expiry, { taskId, incarnation }: EffectCallOrigin): boolean {
     const isLater = taskId > (expiry.id ?? Number.POSITIVE_INFINITY);
     return (

@@ -57,7 +57,7 @@ export class Scheduler {
   readonly job: BackgroundJob;
   /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
-  /** No timer in the table is due before this time. */
+  /** No timer in the shard's table of timers (those that are not tasks yet) is due before this time. */
   #timerMs = 0;
   #pausedUntilMs = 0;
   #nextPollMs = 0;
@@ -214,7 +214,8 @@ export class Scheduler {
    */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
-    // Hand new objects to the expirer only as fast as it processes them.
+    // Take no timed tasks while the `Expirer` has a large backlog, so that it gets newly expired objects only as fast
+    // as it processes them.
     const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
     for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
@@ -245,7 +246,8 @@ export class Scheduler {
     // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
-    // Drop a task that waits for a newer version. The queues are rebuilt when another version runs.
+    // Drop a task that waits for a newer version of its object type. It is not lost, because the queues are rebuilt
+    // when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (conditionBlocks("expired", activityOfTask(task))) {

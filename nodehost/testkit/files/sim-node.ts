@@ -152,7 +152,7 @@ export class SimFile {
     return other;
   }
 
-  /** Damages a byte on the medium and in what reads see. */
+  /** Damages a byte, both in the durable content and in the content that reads see. */
   damage(position: number, change: (byte: number) => number): void {
     const block = this.#blocks.get(Math.floor(position / SIM_BLOCK_BYTES));
     if (block === undefined) return;

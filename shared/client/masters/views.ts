@@ -1,6 +1,6 @@
 /**
- * The replies of the masters, converted to plain objects without optional fields. The CLI prints them with `--json`,
- * and custom planner modules receive them.
+ * The replies of the masters, converted to plain objects in which missing protobuf fields have default values, unless a
+ * field is declared optional here. The CLI prints them with `--json`, and custom planner modules receive them.
  */
 import type { drumline } from "#gen/drumline.js";
 import { transferTimeLeftMs } from "../../text/size-text.js";

@@ -96,7 +96,8 @@ export async function* readShardPagesWithPrefetch<Page, Position>(
   }));
   while (shards.length > 0) {
     for (const { pages, asked } of shards.slice(0, Math.min(PREFETCHED_SHARDS, window.size))) {
-      // A generator queues the calls of `next`, so a shard has one request at a time.
+      // These calls of `next` do not run concurrently: a generator queues them, so each shard has only one request in
+      // flight.
       while (asked.length < Math.min(ANSWERS_AHEAD, window.size)) asked.push(pages.next());
       for (const answer of asked) answer.catch(() => {});
     }

@@ -2,8 +2,8 @@
  * Starts the retries of a client, a limited number in each event loop iteration.
  *
  * In one iteration, the client can send a host at most one flow-control window of calls, so long iterations lower the
- * throughput. Without the limit, the retries of a backlog make the iterations so long that the backlog grows while the
- * hosts are idle.
+ * throughput. Without the limit, starting all retries of a backlog would make the iterations very long. The backlog
+ * would then keep growing, although the hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
 import { POLL_MS } from "../hosts/timing.js";

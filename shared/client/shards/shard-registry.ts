@@ -155,7 +155,7 @@ export class ShardRegistry {
   /**
    * Yields the whole state first, then the changes, in parts of at most 1,000 shards. `isCurrent` is true if no more
    * changes are waiting. A slow reader only gets the newest state of each host and shard; `skipped` counts the older
-   * ones. Ends with `close`; leave the loop with `break`.
+   * ones. The iteration ends when `close` is called. To stop earlier, leave the loop with `break`.
    */
   watch(): AsyncIterable<WatchedChange> {
     return this.#table.watch();
