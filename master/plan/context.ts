@@ -305,7 +305,7 @@ export class PlanContext {
     return true;
   }
 
-  /** Number of replicas that the host has or is assigned. */
+  /** Number of replicas that are placed on the host, including those that this pass has planned for it. */
   replicaCount(hostId: HostId): number {
     return (this.view.db.placedCounts.get(hostId) ?? 0) + (this.#planned.get(hostId) ?? 0);
   }

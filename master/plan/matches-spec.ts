@@ -16,7 +16,7 @@ export function matchesSpec(ctx: PlanContext, shard: ShardRecord): boolean {
   if (m === undefined || shard.tombstone || shard.operationId !== 0 || shard.failure !== undefined) return false;
   if (m.voters.size !== spec.voters || m.nonVotings.size !== spec.nonVotings) return false;
   if (ctx.view.db.quarantines.has(shard.shardId)) return false;
-  // Shards with witnesses or placement rules are rare, so the full rules handle them.
+  // Shards with witnesses or placement rules are rare, so this shortcut leaves them to the planner's full rules.
   if (m.witnesses.size > 0 || spec.witnesses > 0 || spec.placement.length > 0) return false;
   const { reports } = ctx.view;
   if (reports.countOf(shard.shardId) !== m.voters.size + m.nonVotings.size) return false;
@@ -38,8 +38,8 @@ interface Around {
 }
 
 /**
- * True if the replica runs on its original data set, on a host that is not full, is heard by its leader, and is caught
- * up.
+ * True if the replica runs on its original data set, on a host that is not full. In addition, it must be the leader, or
+ * else its leader must hear from it and it must be caught up.
  */
 function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: HostId): boolean {
   const dataSetId = ctx.steadyDataSet(hostId);

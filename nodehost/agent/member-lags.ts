@@ -15,12 +15,16 @@ interface Mark {
 
 /** Measures for how long each member has been behind its leader on this host, by comparing successive reports. */
 export class ReplicationLagTracker {
-  /** Has entries only for members that were behind at the last report. */
+  /**
+   * For each member, the commit index and time from which its lag is counted, by shard, term and replica id. Contains
+   * only members that were behind at the last report.
+   */
   #marks = new Map<string, Mark>();
 
   /**
    * Takes the rows of one report, one per replica, and adds to each lagging member how long it has been behind
-   * (`behindMs`). A lag below `usualMs` is normal and is left out, unless the member is new and had no log entries.
+   * (`behindMs`). A lag of up to `usualMs` is normal and is left out. The exception is a new member that had no log
+   * entries when its lag began: any lag of such a member is reported.
    */
   measure(rows: readonly ClusterInfo[], nowMs: TimeMs, usualMs: number): readonly ClusterInfo[] {
     const before = this.#marks;

@@ -23,7 +23,7 @@ const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 /** The last row that was sent for a shard, in its form before `#shorten`. */
 interface Sent {
   row: ClusterInfo;
-  /** Number of the last report that had a row of the shard. */
+  /** The number of the last report at which the host still had a row for the shard, whether or not the row was sent. */
   seenIn: number;
 }
 

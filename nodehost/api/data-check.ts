@@ -61,7 +61,8 @@ export class PeriodicDataCheck {
   }
 
   /**
-   * Stops the periodic check. It waits for the check in progress, so close the `ReplicaDataVerifier` at the same time.
+   * Stops the periodic check, and waits for the check in progress. Close the `ReplicaDataVerifier` at the same time,
+   * because only that ends the check in progress early.
    */
   async close(): Promise<void> {
     this.#stopped.abort();

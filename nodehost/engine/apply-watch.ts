@@ -33,13 +33,14 @@ const RETRY_TIMEOUTS = 10;
 const LEADER_BACKOFF_MS = 60_000;
 const LEADER_BACKOFF_MS_MAX = 3_600_000;
 /**
- * Clients cannot reach a host that is still starting its replicas, so its leaders look for a successor. Only this many
- * do so at a time. Without the limit, in a cold start with thousands of shards, their queries would slow the start, and
- * the first host to finish starting would get every leader.
+ * Clients cannot reach a host that is still starting its replicas, so the leaders on that host look for another voter
+ * to take over. Only this many leaders do so at a time. Without the limit, in a cold start with thousands of shards,
+ * their progress queries would slow the start, and the first host to finish starting would get every leader.
  */
 const OPENING_CASES_MAX = 32;
 /**
- * If no replica has started for this long, the host's startup may not finish soon, so `OPENING_CASES_MAX` is lifted.
+ * If no replica has started for this long, the host's startup may not finish soon. The limit `OPENING_CASES_MAX` then
+ * no longer applies, so that all leaders on the host may look for a successor.
  */
 const OPENING_STALLED_MS = 5_000;
 

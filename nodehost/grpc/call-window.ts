@@ -18,8 +18,8 @@ const WAIT_MS = 100;
 export const WINDOW_CALLS_MIN = 1_024;
 /**
  * If calls are expensive, the minimum window (limit on open calls) is lowered to the number of calls whose application
- * code runs for this many milliseconds in total. One shard gets half of the window, which keeps the shard busy for
- * clients with a round trip of up to 200 ms.
+ * code runs for this many milliseconds in total. One shard gets half of the window, which is 200 ms of work. That keeps
+ * the shard busy for clients with a round trip of up to 200 ms.
  */
 const WORK_MS = 400;
 const EXPENSIVE_CALLS_MIN = 64;
@@ -50,7 +50,10 @@ export class CallWindow {
   readonly #meter: { readonly applicationMs: number };
   /** The value of `#meter.applicationMs` when the current measurement began. */
   #applicationMs = 0;
-  /** For each of the last measurements, the number of calls whose application code would run for `WORK_MS`. */
+  /**
+   * For each of the last measurements, how many calls fit into `WORK_MS` of application code. For example, if a call
+   * runs for 2 ms on average, 200 calls fit into 400 ms.
+   */
   #affordable: readonly number[] = [WINDOW_CALLS_MIN];
 
   constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {

@@ -1,7 +1,9 @@
 /**
- * Automatic promotion of non-voting members that have caught up (thesis 4.2.1), on the leader. Invariant (R22): a
- * leader promotes no member that is silent, lags by more than the limit, or is still restoring its snapshot, whether by
- * policy or by request (`isPrematurePromotion`, P21). Such a voter raises the quorum, but can neither lead nor serve.
+ * Automatic promotion of non-voting members that have caught up (Raft thesis, 4.2.1), on the leader.
+ *
+ * Invariant (R22 of the simulator): a leader promotes no member that is silent, lags by more than the limit, or is
+ * still restoring its snapshot. Such a voter raises the quorum, but can neither lead nor serve. The rule applies both
+ * to automatic promotions and to requested ones (`isPrematurePromotion`, P21 in docs/internals/pitfalls.md).
  */
 
 import { defined } from "../../shared/assert.js";
@@ -152,6 +154,7 @@ function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: P
   s.out.promotions = pushOrCreate(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
 }
 
+/** Returns the progress of each promotion of a non-voting member that this leader tracks. */
 export function promotionStatus(s: RaftState): PromotionStatus[] {
   const all: PromotionStatus[] = [];
   for (const [replicaId, { goodRounds, appendedAt, gaveUp, deadlineMs, policy }] of s.promotions) {

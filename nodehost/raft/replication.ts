@@ -104,9 +104,11 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Sends a Replicate with `blocks`. The purpose of some empty messages is to make the member repeat a lost
- * acknowledgement. But a member does not answer a message that only advances its commit index. So such an empty message
- * must not carry a higher commit index than the preceding heartbeat.
+ * Sends a Replicate with `blocks`.
+ *
+ * Some empty messages (`emptyDue`) are sent to make the member repeat a lost acknowledgement. But a member does not
+ * answer a message that only advances its commit index. So such an empty message must not carry a higher commit index
+ * than the preceding heartbeat, which has `min(peer.match, commit)`.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -327,8 +329,9 @@ function onRejected(s: RaftState, peer: Progress, m: ReplicateRespMessage): void
 }
 
 /**
- * Largest index ≤ `index` whose term in this log is ≤ `term`. The two logs cannot match above it, so each round trip
- * skips at least one conflicting term.
+ * Returns the largest index ≤ `index` whose term in this log is ≤ `term`. The arguments describe the other replica's
+ * log, whose entries up to `index` have at most that term. So between the result and `index` the two logs cannot match,
+ * and each round trip skips at least one conflicting term.
  */
 export function findConflictByTerm(s: RaftState, index: Index, term: Term): Index {
   const inMemory = s.log.findTermAtMost(index, term);

@@ -22,9 +22,9 @@ import type { TransferRefusal, TransferResult } from "./types.js";
 const SUCCESSOR_TIMEOUTS = 3;
 
 /**
- * Begins a leadership transfer, or returns the reason for refusing it. The transfer ends when the next leader is known,
- * or after one election timeout, when this leader accepts proposals again (P19). Reads continue in the meantime,
- * because a heartbeat round confirms them as usual.
+ * Begins a leadership transfer, or returns the reason for refusing it. The transfer ends when the next leader is known.
+ * Otherwise it ends after one election timeout, and this leader then accepts proposals again (P19). Reads continue
+ * during the transfer, because a heartbeat round confirms them as usual.
  */
 export function beginTransfer(s: RaftState, target: ReplicaId): TransferRefusal | undefined {
   if (s.role !== "leader") return "notLeader";

@@ -12,6 +12,7 @@ import { externalFileName, FileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
 import type { StateMachineWithKind } from "./types.js";
 
+/** A signal that never aborts, for the snapshot methods of the state machine under test. */
 export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
 /**
  * Only the first `SMALL_CHUNKS_BYTES` of a snapshot are fed in tiny chunks. That is enough to split every kind of
@@ -26,8 +27,9 @@ export interface KitDisk {
   /** Creates a new, empty directory. */
   place(): Promise<MachinePlace>;
   /**
-   * Copies a directory as a crash at this moment would leave it: without unsynced data, or at least without data in the
-   * memory of the process. The state machine there stays open and is idle.
+   * Copies a directory as a crash at this moment would leave it. Ideally the copy lacks all unsynced data, and at least
+   * it lacks the data that is only in the memory of the process. The state machine in the original directory stays open
+   * and is idle.
    */
   crash(place: MachinePlace): Promise<MachinePlace>;
   /** Needed for state machines that add files to their snapshots. */
@@ -84,8 +86,8 @@ export class StateMachineTestDriver {
   #clockAheadMs: number | undefined;
 
   /**
-   * `replicaId` chooses the byte with which commands are overwritten after use. That byte differs between replicas, so
-   * state machines that wrongly keep a view of `cmd` diverge.
+   * After each update, the command's buffer is overwritten with a filler byte that depends on `replicaId`. So state
+   * machines that wrongly keep a view of `cmd`, instead of a copy, diverge between replicas.
    */
   constructor(machine: StateMachineWithKind, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;
@@ -250,8 +252,9 @@ function callerOf(error: Error): string {
 }
 
 /**
- * True for a stack frame in node_modules. Dependencies may use randomness, for example to name database transactions;
- * if it reaches the state, the comparison of two state machines detects it.
+ * True for a stack frame in node_modules. Uses of randomness and clocks from such frames are not reported, because
+ * dependencies may need them, for example to name database transactions. If such a value reaches the state, the
+ * comparison of two state machines detects it.
  */
 function isPackage(frame: string): boolean {
   return /[\\/]node_modules[\\/]/.test(frame);

@@ -43,7 +43,10 @@ type State = "prefix" | "header" | "sessions" | "blockHeader" | "block" | "files
 export class SnapshotParser {
   readonly #options: SnapshotParserOptions;
   #state: State = "prefix";
-  /** Bytes of the current part. Its length is the number of bytes needed, `#have` the number received. */
+  /**
+   * The buffer for the part of the file that is being read, such as the header or a block. Its length is the number of
+   * bytes that the part needs, and `#have` is the number received so far.
+   */
   #part = new Uint8Array(SNAPSHOT_PREFIX_BYTES);
   #have = 0;
   /** Offset in the file at which the current part begins. */

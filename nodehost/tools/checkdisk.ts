@@ -28,7 +28,7 @@ export interface CheckDiskOptions {
   readonly env?: Env;
 }
 
-/** Durable writes of one size, one after the other. */
+/** The latency and throughput of a series of durable writes, which have the same size and run one after the other. */
 export interface DiskMeasurement {
   readonly writeBytes: number;
   readonly writes: number;
@@ -45,7 +45,7 @@ export interface DiskMeasurement {
  */
 export type DiskVerdict = "good" | "usable" | "slow" | "unsuitable" | "implausible";
 
-/** The measurements, and what to expect of a host with its log there. */
+/** The result of a disk check: the measurements, and what to expect of a host that keeps its log in `directory`. */
 export interface CheckDiskReport {
   readonly directory: string;
   readonly measurements: readonly DiskMeasurement[];

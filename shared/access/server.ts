@@ -64,7 +64,9 @@ export interface GuardOptions {
  * other callers the server overwrites it.
  */
 export const CALLER_KEY = "drumline-caller";
-/** Metadata key with the role of the caller. Hosts and masters have none, because they may make all calls. */
+/**
+ * Metadata key with the role of the caller. It is not set for calls from hosts and masters, which may make all calls.
+ */
 const ROLE_KEY = "drumline-role";
 
 /**
@@ -123,7 +125,8 @@ export class Guard {
   #material: TlsMaterial;
 
   /**
-   * Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected. Close the guard together with its server.
+   * Reads the certificate and token files. Throws DL_ERR_INVALID_CONFIG, which names the file and what is expected.
+   * Close the guard together with its server.
    */
   constructor({ mutualTls, tokenFile, env }: GuardOptions) {
     // The transport on the Raft port watches the same files and logs their changes, so this instance does not log.

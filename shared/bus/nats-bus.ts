@@ -21,6 +21,7 @@ import { BusCore, type BusLink } from "./bus-core.js";
 import type { Bus } from "./port.js";
 import { parseServer, probeServer, type ServerAddress, serverIdentityOptions, serverText } from "./server-address.js";
 
+/** Options of `createNatsBus`: the servers, the credentials, and the settings of the connection. */
 export interface NatsBusOptions {
   /** `nats://host:port`, or several servers of one cluster. The address may contain credentials. */
   readonly servers: string | readonly string[];

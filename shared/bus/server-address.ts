@@ -16,6 +16,7 @@ import type { Timers } from "../env/env.js";
 import { OpError } from "../errors.js";
 import { isLoopback } from "../input/host-port.js";
 
+/** The parsed address of a NATS server (see `parseServer`). */
 export interface ServerAddress {
   readonly host: string;
   readonly port: number;

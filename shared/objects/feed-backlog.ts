@@ -59,8 +59,9 @@ export interface BacklogAnswer {
   /** The answer to `scanFrom`: the items from that offset up to the offset `end`. */
   readonly scanned?: { readonly items: readonly BacklogItem[]; readonly end: number };
   /**
-   * Set if the backlog has items left. `count` is the number of items of the request's `backlog` that were delivered
-   * completely, and `afterKey` is the key after which the next item continues.
+   * Set if the backlog has items left. `count` says how many items of the request's `backlog` were delivered
+   * completely. If the page ended in the middle of the next item, `afterKey` is the key after which that item
+   * continues.
    */
   readonly delivered?: { readonly count: number; readonly afterKey: string | undefined };
 }

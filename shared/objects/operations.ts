@@ -214,8 +214,8 @@ export type EncodedChange =
       });
 
 /**
- * An alarm, message, timer or effect whose last run has thrown an error. It is retried. The fields `isStopped`,
- * `awaitsVersion` and `givenUp` describe the exceptions.
+ * An alarm, message, timer or effect whose last run has thrown an error. Normally it is retried. The fields
+ * `isStopped`, `awaitsVersion` and `givenUp` mark the cases in which it is not.
  */
 export interface FailingTask {
   /** Name of the object's type. */
@@ -333,7 +333,7 @@ export interface ObjectShardStatus {
   /** Total number of permanently failed effects that the shard still lists. Absent if there are none. */
   readonly givenUpCount?: number;
   /**
-   * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 leave it out.
+   * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 omit this field.
    */
   readonly delays?: readonly Delay[];
   /** How far the shard's clock is ahead of the hosts' clocks, in milliseconds. Absent unless it exceeds 10 seconds. */
@@ -536,7 +536,8 @@ export interface TaskRepairRequest extends TaskSelection {
 interface Cursor {
   readonly afterId: number;
   /**
-   * The highest task id that the repair visits. A task that fails again gets a higher id, and so is not visited twice.
+   * The highest task id that this run of `amend` visits, over all its pages. A retried task that fails again gets a
+   * higher id, and so is not visited twice.
    */
   readonly lastId: number;
   readonly afterKey: string | undefined;
@@ -557,8 +558,9 @@ export type TaskRepairPage = AmendedCounts & { readonly next: Cursor | undefined
 export interface DeliveryReceipt {
   readonly closed: readonly BackpressureTarget[];
   /**
-   * The highest message number that the receiving shard has seen from the sender. It is 0 if the receiving shard does
-   * not support lowering this number (a rewind), which a sender requests after it was restored.
+   * The highest message number that the receiving shard has seen from the sender. A sender that was restored from a
+   * backup may find this number higher than any that it has sent, and then asks the receiver to lower it (a rewind).
+   * The value is 0 if the receiving shard does not support rewinds.
    */
   readonly last: number;
 }
@@ -581,7 +583,7 @@ export interface BackpressureTarget {
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
-  /** Controls how timers are suspended. It requires feature level 8. */
+  /** Controls for which imported objects the timers are suspended during the import. Requires feature level 8. */
   readonly mode?: ImportMode | undefined;
 }
 
@@ -600,8 +602,8 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   /** Set if a web server may send the operation on behalf of a user. The call must then pass `authorize`. */
   readonly isOpenToBrowsers?: true;
   /**
-   * Set if the gRPC service must refuse the operation for a shard that runs another app than objects. This works even
-   * on a host that has loaded no objects.
+   * Set if the gRPC service must refuse the operation for a shard whose app is not replicated objects, such as a
+   * key-value store. The check works even on a host that has loaded no object definitions.
    */
   readonly checksApp?: true;
   /**
@@ -652,11 +654,11 @@ export const OPERATIONS = {
     parse: parseFollow,
   }),
   /**
-   * Checks on behalf of a user whether an object exists. A web server needs only the role `web` for this. Hosts before
-   * version 0.5 lack the operation.
+   * Checks on behalf of a user whether an object exists. Although `role` is "admin", a web server that calls for a user
+   * needs only the role `web`, because of `isOpenToBrowsers`. Hosts before version 0.5 lack the operation.
    */
   exists: operation<ObjectName, boolean>({ role: "admin", isOpenToBrowsers: true, parse: fields(objectNameOf) }),
-  /** A call that an effect makes. The operation returns the object's answer. */
+  /** Runs a call that an effect makes to an object, and returns the object's answer. */
   inside: operation<EffectCallMessage, unknown>({
     role: "admin",
     parse: parseInside,
@@ -868,8 +870,8 @@ export const OPERATIONS = {
   }),
 
   /**
-   * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this. It cancels any
-   * other hold of this kind.
+   * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this. A new `hold`
+   * cancels any earlier one. It is unrelated to an operator's `shard hold`.
    */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
   /** Ends a `hold`. Resolves to true if the hold was in force without interruption until now. */

@@ -133,14 +133,16 @@ export interface ShardLoad {
   /** Committed entries per second. */
   readonly writesPerSecond: number;
   /**
-   * Queries per second. A host's report counts those of one replica, and the masters' answers those of all replicas.
+   * Queries per second. In a host's report, this counts the queries of one replica. In the masters' answers, it counts
+   * the queries of all replicas of the shard.
    */
   readonly readsPerSecond: number;
   /** Size of the committed entries per second. */
   readonly bytesPerSecond: number;
   /**
-   * Size of the newest snapshot or, before the first one, of the log. For an on-disk state machine, the size of its
-   * directory. For objects in memory, an estimate of their encoded size with their rows. 0 if unknown.
+   * Size of the newest snapshot, or of the log if there is no snapshot yet. For an on-disk state machine, it is the
+   * size of its directory. For objects in memory, it is an estimate of their encoded size, including their rows. 0 if
+   * unknown.
    */
   readonly sizeBytes: number;
   /** Estimated heap use of one replica. Absent if it uses none, and before version 0.5. */
@@ -154,7 +156,10 @@ export interface ShardLoad {
   readonly workBytes?: number;
   /** The part of `workBytes` that a split copies to both new shards. */
   readonly copiedBytes?: number;
-  /** Size of the log entries that a new replica needs after the snapshot. Absent up to 128 KiB, and before version 0.9. */
+  /**
+   * Size of the log entries that a new replica needs after the snapshot. Absent if that is 128 KiB or less, and for
+   * hosts before version 0.9.
+   */
   readonly logBytes?: number;
 }
 
@@ -259,11 +264,14 @@ export interface NodeHostInfo {
   readonly highestMasterLineage: number;
   readonly highestMasterTerm: Term;
   /**
-   * If no replica in the host's data directory may run, the error code and the reason: the directory is an outdated
-   * copy, or two processes use it. Otherwise empty.
+   * Empty unless no replica in the host's data directory may run. In that case it has the error code and the reason:
+   * the directory is an outdated copy, or two processes use it.
    */
   readonly directoryFault: string;
-  /** The sequence number of the write-ahead log that the host found when this incarnation started. */
+  /**
+   * The sequence number up to which the host recovered its write-ahead log when this incarnation started. If it is
+   * below a `durableSequence` that the host has reported earlier, the masters know that the data directory is stale.
+   */
   readonly recoveredSequence: number;
   /** The highest sequence number of the write-ahead log that is durable. */
   readonly durableSequence: number;
@@ -428,7 +436,7 @@ export type HostAction =
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
   /**
    * Restarts a replica that has data on this host. A running replica is not affected, unless its state machine hangs in
-   * an update.
+   * an update. In that case the replica is stopped first, and then started again.
    */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
@@ -583,13 +591,13 @@ export interface RegistryView {
   /** All keyspaces whose shards are not all created yet. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. Set only if
-   * there are several keyspaces.
+   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. For example,
+   * if `a` is created and then `b`, it is `a`. Set only if there are several keyspaces.
    */
   readonly defaultKeyspace?: string;
 }
 
-/** A host in the registry. */
+/** A host in the registry, which lists the addresses of hosts and the placement of shards. */
 export interface RegistryHost {
   readonly hostId: HostId;
   readonly raftAddress: string;
@@ -599,7 +607,7 @@ export interface RegistryHost {
   readonly incarnation: number;
 }
 
-/** Changes of a registry. */
+/** An update of the registry (addresses of hosts, placement of shards): what has changed since the last update. */
 export interface RegistryChange {
   /** Increases with every decision of the masters. */
   readonly revision: number;
@@ -616,8 +624,8 @@ export interface RegistryChange {
   /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /**
-   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. Set only if
-   * there are several keyspaces.
+   * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. For example,
+   * if `a` is created and then `b`, it is `a`. Set only if there are several keyspaces.
    */
   readonly defaultKeyspace?: string;
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */

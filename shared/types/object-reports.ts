@@ -41,6 +41,7 @@ export const SHARD_BUDGETS = {
   failed: "failed messages",
   effects: "unfinished effects",
 } as const;
+/** The name of one of a shard's size budgets, such as "inbox". */
 export type ShardBudget = keyof typeof SHARD_BUDGETS;
 
 /** Identifies a method by its object type and name. `method` is a command, a query, or "alarm". */

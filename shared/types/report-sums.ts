@@ -6,6 +6,7 @@
 import type { ClusterInfo, LogInfo } from "./control.js";
 import type { ShardId } from "./ids.js";
 
+/** The number of buckets into which a report's rows are divided by shard id. Each bucket has its own checksum. */
 export const REPORT_BUCKETS = 64;
 
 /** Returns the bucket of a shard: which of the 64 groups it belongs to for the checksums of hosts' reports. */

@@ -38,7 +38,9 @@ interface MessageType<Sent, Got> extends Decodable<Got> {
   encode(message: Sent, writer?: Writer): Writer;
 }
 
-/** Message types of a method, each with its type for sending and for receiving. */
+/**
+ * The request and reply types of a method. Each has two TypeScript types: one that is sent, and one that is received.
+ */
 interface Kind<RequestSent, RequestGot, ReplySent, ReplyGot> {
   readonly request: MessageType<RequestSent, RequestGot>;
   readonly reply: MessageType<ReplySent, ReplyGot>;
@@ -190,7 +192,10 @@ export interface CallContext {
   /** Aborts when the caller cancels, or when its deadline has passed. */
   readonly signal: AbortSignal;
   readonly metadata: Metadata;
-  /** Memory accounting of the call. Handlers must run queries with large answers through `bytes.lookUp`. */
+  /**
+   * Memory accounting of the call. Handlers must run queries with large answers through `bytes.lookUp`, which counts
+   * each answer immediately, so that several queries do not all rely on the same free memory.
+   */
   readonly bytes: CallMemoryAccount;
 }
 

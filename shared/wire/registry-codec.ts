@@ -21,12 +21,14 @@ export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardI
   return { afterShardId: uint(decodeMessage(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
 }
 
+/** Encodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
 export function encodeRegistryView(view: RegistryView): Uint8Array {
   const { hosts, removedHostIds, shards, creatingKeyspaces = [], ...scalars } = view;
   const rows = { hosts: [...hosts], removedHostIds: [...removedHostIds], shards: shards.map(shardToWire) };
   return v1.RegistryView.encode({ ...scalars, ...rows, creatingKeyspaces: [...creatingKeyspaces] }).finish();
 }
 
+/** Decodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
 export function decodeRegistryView(bytes: Uint8Array): RegistryView {
   const m = decodeMessage(v1.RegistryView, bytes);
   return {

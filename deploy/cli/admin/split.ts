@@ -7,6 +7,7 @@ import { WaitReporter } from "../common/waiting.js";
 import { type AdminRequestFlags, adminRequestOptions, printPlan } from "./changes.js";
 import { waitForOperation } from "./show.js";
 
+/** The command-line flags of `shard split`. */
 export interface SplitFlags extends AdminRequestFlags {
   readonly allowPause?: boolean;
   readonly wait?: boolean;

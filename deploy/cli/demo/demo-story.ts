@@ -238,7 +238,10 @@ export class DemoStory {
     return took;
   }
 
-  /** Number of operations that were open at the failover and were finished under the same id. */
+  /**
+   * Waits for the operations that were open at the failover of the masters. Resolves to how many of them were finished
+   * under the same id.
+   */
   async #awaitOperations({ operations }: Failover): Promise<number> {
     this.#view.phase("waiting for the operations that were open when the master was killed");
     let finished = 0;
@@ -392,7 +395,10 @@ export class DemoStory {
     return [...new Set(here.filter((r) => !isMember(r.shardId, r.replicaId)).map((r) => r.shardId))];
   }
 
-  /** The leading master, if its mode satisfies `isMode`. By default it must be planning. */
+  /**
+   * Returns the leading master, if its mode satisfies `isMode`. By default the mode must be "running", in which the
+   * master plans changes.
+   */
   async #leadingMaster(isMode = (mode: string): boolean => mode === "running"): Promise<Member | undefined> {
     const live = this.#cluster.masters.filter((master) => master.process.running);
     const answers = await Promise.allSettled(live.map((master) => statusAt(master.apiAddress, 1_000)));

@@ -28,6 +28,7 @@ export interface Write {
   readonly value: number;
 }
 
+/** How a write of the demo has ended: acknowledged by the host at the address `by`, certainly refused, or unknown. */
 export type WriteOutcome = { readonly kind: "acked"; readonly by: string } | { readonly kind: "unknown" | "refused" };
 
 const HEDGE_MS = 200;
@@ -53,7 +54,9 @@ export class ShardLedger {
   #lastAckMs: number;
   #ended = false;
 
-  /** Without `keepsFates` the ledger only counts outcomes, and does not store each one, so that it does not grow. */
+  /**
+   * If `keepsFates` is false, the ledger only counts outcomes and does not store them in `fates`, so it does not grow.
+   */
   constructor(shardId: number, nowMs: number, keepsFates = true) {
     this.shardId = shardId;
     this.#keepsFates = keepsFates;

@@ -9,6 +9,7 @@ import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { unprotectedAddresses } from "../process/process-setup.js";
 
+/** Prints the settings of a master or NodeHost (`kind`), each with its value and origin. */
 export async function runConfigPrint(
   output: Output,
   kind: string,

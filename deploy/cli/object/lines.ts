@@ -68,8 +68,9 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
 }
 
 /**
- * Splits a chunk after each line feed. If the decoder then fails at an invalid byte, the earlier lines have been
- * counted, so the error names the right line. Complete lines of valid UTF-8 cannot fail, and stay in one piece.
+ * Splits a chunk after each line feed, so that it is decoded line by line. If the decoder then fails at an invalid
+ * byte, the earlier lines have been counted, so the error names the right line. As a shortcut, the complete lines stay
+ * in one piece if they are valid UTF-8, because they cannot fail.
  */
 function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
   const [first, last] = [chunk.indexOf("\n") + 1, chunk.lastIndexOf("\n") + 1];

@@ -35,7 +35,8 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   if (parent === undefined || keyspace === undefined) return;
   const growth = growthSettingsOf(keyspace);
   // Shards are named `<keyspace>-1`, `<keyspace>-2` and so on. Count the numbers that are already used. Each earlier
-  // split has added one range but used two numbers, one for each child.
+  // split has added one range but used two numbers, one for each child. For example, a keyspace that was created with 4
+  // shards has 5 ranges after one split, and has used the numbers 1 to 6.
   const used = 2 * keyspace.ranges.length - growth.createdShards;
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;

@@ -159,9 +159,9 @@ export class LeaderBalancingRun {
 }
 
 /**
- * True if at least half of the voters have a slow log, and the host of one of those is overloaded. Their votes would
- * become durable only after the election has timed out, so a transfer could leave the shard without a leader until the
- * overload ends.
+ * True if at least half of the voters have a slow log, and the host of one of those voters is overloaded. A leadership
+ * transfer needs an election, and their votes would become durable only after that election has timed out. So a
+ * transfer could leave the shard without a leader until the overload ends.
  */
 function hasOverloadedLogs(ctx: PlanContext, { voters }: ShardFacts): boolean {
   const slow = voters.filter(({ hostId }) => (ctx.current.of(hostId)?.load.diskWriteMs ?? 0) >= SLOW_LOG_MS);

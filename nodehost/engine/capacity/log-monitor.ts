@@ -38,13 +38,14 @@ export interface LogMonitorPorts {
 
 /**
  * Asks replicas to compact when the host's log has too many segments. Otherwise an idle replica with a few entries in
- * the oldest segment would keep that segment, and with it all later segments, forever. The replicas compact a few at a
- * time, and the log store then moves their remaining entries to a new segment. The next replica starts as soon as
- * another has finished, because a host with a thousand busy shards fills a segment in a second, and each shard has
- * entries in it.
+ * the oldest segment would keep that segment, and with it all later segments, forever.
+ *
+ * The replicas compact a few at a time, and the log store then moves their remaining entries to a new segment. The next
+ * replica starts as soon as another has finished, without a pause. That speed is needed because a host with a thousand
+ * busy shards fills a segment in a second, and each shard has entries in it.
  *
  * Only one situation makes the host refuse the proposals of all its replicas: the log is long, although little of it is
- * still needed.
+ * still needed. That means that compaction is not keeping up.
  */
 export class LogMonitor {
   readonly #ports: LogMonitorPorts;
@@ -202,6 +203,8 @@ export class LogMonitor {
  * Divides the space of a host's log among its replicas by max-min fairness: a replica that needs little space is never
  * limited because of other replicas that need much. Returns the highest limit at which all sizes, each capped at that
  * limit, fit into the budget; Infinity if they fit uncapped. Only replicas above the limit have to free space.
+ *
+ * For example, the sizes 10, 50 and 90 with a budget of 100 give a limit of 45.
  */
 export function fairShare(sizes: readonly number[], budget: number): number {
   const ascending = Float64Array.from(sizes).sort();

@@ -157,8 +157,8 @@ export class Rehearsal {
   }
 
   /**
-   * Queues the check of a row or timer. Skips it if its object is not in `owners`: it then belongs to another pass, or
-   * waits to be removed.
+   * Queues the check of a row or timer. The check is skipped if the row's or timer's object is not in `owners`. Then
+   * either another pass over the snapshot checks it, or it has no object anymore and waits to be removed.
    */
   #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
     const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;

@@ -26,7 +26,7 @@ import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from 
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 
-/** One request for a page of rows, or one watch of the collection's end. */
+/** Serves one read of `follow`: a request for a page of a collection's rows, or a watch of the collection's end. */
 export class FollowRead {
   readonly #rights: ObjectAuthorizer;
   readonly #application: Application;

@@ -23,7 +23,10 @@ const COLLECTION_BYTES = 96;
 const FIRST_PAGE_KEYS = 16;
 
 interface Pending {
-  /** Id of the stored rows underneath the changes; undefined if there are none, or after `clear`. */
+  /**
+   * The id under which the collection's stored rows are kept. The pending changes apply on top of these rows. Undefined
+   * if there are no stored rows, or after `clear`.
+   */
   readonly id: number | undefined;
   /** The changed rows, by key. An empty value marks a deleted row. */
   readonly rows: Map<string, string>;
@@ -38,6 +41,7 @@ interface Pending {
 /** Read access to the collection rows that a shard has stored. */
 export type StoredRows = Pick<ShardData, "row" | "rowKeys">;
 
+/** The collection rows of one object as its commands see them: the stored rows, overlaid with their pending changes. */
 export class RowDraft {
   readonly #data: StoredRows;
   readonly #stored: StoredObject | undefined;

@@ -1,4 +1,7 @@
-/** The thread of watchdog.ts. It needs no event loop: it sleeps, and checks whether the same command still runs. */
+/**
+ * The thread of watchdog.ts. It needs no event loop: it alternately sleeps and checks whether the same command is still
+ * running.
+ */
 import { writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
 import { blameRunningEffect, exitMainThread } from "../../../shared/patches/interrupt.js";

@@ -17,7 +17,10 @@ import { checkInterrupts } from "../../../shared/patches/interrupt.js";
  */
 export const WatchdogField = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
 export const WATCHDOG_FIELD_COUNT = WatchdogField.NamesAt / 4;
-/** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
+/**
+ * How often the watchdog thread checks the running code within one time limit. Code counts as hung after this many
+ * checks in a row without progress. Counting checks instead of time keeps a suspended process from looking hung.
+ */
 export const CHECKS_PER_LIMIT = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
@@ -32,6 +35,10 @@ export interface WatchdogData {
   readonly mayInterrupt: boolean;
 }
 
+/**
+ * Kills the process if a command, query or task blocks the event loop for longer than the time limit. This class runs
+ * on the main thread. It records in shared memory what is running, for watchdog-thread.ts to check.
+ */
 export class Watchdog {
   readonly #fd: number;
   readonly #limitMs: number;
@@ -40,7 +47,10 @@ export class Watchdog {
   /** The offset of each method's name in the shared memory. */
   readonly #names = new Map<string, number>();
   #end: number = WatchdogField.NamesAt;
-  /** The offset of the name of the last task that ran in this iteration of the event loop, or 0. */
+  /**
+   * The offset, in the shared memory, of the name of the last task that ran in this iteration of the event loop, or 0.
+   * That task still counts as running until the next iteration, because it may have started an endless promise chain.
+   */
   #lastTask = 0;
   #worker: Worker | undefined;
 

@@ -180,7 +180,10 @@ export class ChangeLog {
     return start + r.offset === offset && r.u8() === ItemKind.Checksum ? readChecksum(r) : undefined;
   }
 
-  /** Yields the items from this offset on, which must not be trimmed. No entry may be applied meanwhile. */
+  /**
+   * Yields the items from the offset `first` on. That offset must not have been trimmed from the log. No Raft entry may
+   * be applied during the iteration.
+   */
   *itemsFrom(first: number): Iterable<ChangeItem> {
     for (let offset = first; offset < this.end; ) {
       const { r, start } = this.#segmentAt(offset);
@@ -225,7 +228,10 @@ export class ChangeLog {
     this.#trim();
   }
 
-  /** Deletes the oldest segments. Their keys contain the offset and time, so no segment is read. */
+  /**
+   * Deletes the oldest segments of the change log while it exceeds `bytesMax`. A segment's key contains its end offset
+   * and its time, so `start` and `sinceMs` are updated without reading any segment.
+   */
   #trim(): void {
     const keptFrom = this.end - this.bytesMax;
     if (keptFrom <= this.start) return;

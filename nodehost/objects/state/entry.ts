@@ -49,6 +49,7 @@ import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
 
+/** The kinds of log entries of an object shard. These numbers are stored in the log, so they must not change. */
 export const EntryKind = {
   Outcomes: 0,
   Messages: 1,
@@ -93,9 +94,11 @@ export const OUTCOME_KINDS: readonly number[] = [
   EntryKind.AlarmOutcomes,
 ];
 
-/** `FIRST_LEVEL` is the feature level of a shard whose log has never raised it. The next two are later levels. */
+/** The feature level of a shard whose log has never raised it. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
+/** The feature level that adds the entries, values and snapshots that object shards have since version 0.3. */
 export const LEVEL_3: number = FEATURES.objectsOf03;
+/** The feature level that adds all the log entries and snapshot contents of version 0.4. */
 export const LEVEL_4: number = FEATURES.commandsOf04;
 
 /** A version for each object type, by type name. */
@@ -163,7 +166,10 @@ export function holdEntry(hold: BackupHold): Uint8Array {
   return writeHold(beginEntry(EntryKind.Hold), hold).finish();
 }
 
-/** Builds the entry that lowers the last message number received from a shard, from `last` to `lower`. */
+/**
+ * Builds the entry that lowers the last message number received from a shard, from `last` to `lower`. A sender that was
+ * restored from a backup needs this rewind, because the receiver would ignore its messages up to `last`.
+ */
 export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
 }
@@ -197,10 +203,12 @@ export function writeAnnouncements(w: ValueWriter, announced: Announcements): Va
   return w;
 }
 
+/** Decodes the latest announcement of each replica: the object type versions that the replica's code has. */
 export function readAnnouncements(r: ValueReader): Announcements {
   return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }]));
 }
 
+/** Decodes the version of each object type, by type name, as `writeVersions` has encoded them. */
 export function readVersions(r: ValueReader): Map<string, number> {
   return new Map(r.items(() => [r.text(), r.varint()]));
 }

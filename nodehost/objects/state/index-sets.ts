@@ -16,6 +16,7 @@ import type { Table } from "../table/port.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type IndexPage } from "./data-changes.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 
+/** The prefix, in the shard's table of rows, under which the `IndexSet` of each object type is stored. */
 export const INDEX_SETS_PREFIX = "indexSets";
 const ENTRIES = "entries";
 
@@ -61,6 +62,7 @@ export interface IndexSetsDeps {
   onMaintenanceDue(): void;
 }
 
+/** The indexes of all object types in one shard, from feature level 4 on. It is part of the replicated state. */
 export class IndexSets {
   readonly #owner: IndexSetsDeps;
   readonly #rows: Table<string>;

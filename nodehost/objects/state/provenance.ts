@@ -8,6 +8,7 @@
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
+/** Where a stored task comes from: the version of its object type at that time, and the seed of its ids. */
 export interface Provenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
@@ -26,6 +27,7 @@ export function legacyTimerSeed(name: string, timeMs: number): string {
   return `${timeMs} ${name}`;
 }
 
+/** Encodes a task's `Provenance`: the type version under which the task was stored, and its seed for ids. */
 export function writeProvenance(w: ValueWriter, { version, seed }: Provenance): ValueWriter {
   return w.varint(version).text(seed);
 }

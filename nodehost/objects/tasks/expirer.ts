@@ -66,7 +66,9 @@ interface Expiring extends ObjectName {
   deadline: TimerHandle | undefined;
 }
 
-/** The times that the task scheduler passes in for one of its steps. */
+/**
+ * No timer in the shard's table of timers is due before this time. So all earlier timers have been turned into tasks.
+ */
 interface Step {
   readonly now: number;
   /** No timer in the table is due before this time. */
@@ -152,8 +154,8 @@ export class Expirer {
   }
 
   /**
-   * Forgets the tasks that were taken over. Must be called when the task scheduler reloads all tasks from the state
-   * machine.
+   * Forgets the tasks that `park` has taken over from the task scheduler. Must be called when the task scheduler
+   * reloads all tasks from the state machine, because the scheduler then has these tasks again.
    */
   readAgain(): void {
     const { machine } = this.#replica;
@@ -298,14 +300,18 @@ export class Expirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // An expiry that has not fired yet needs no polling: the scheduler hands it to `park` once it fires. If calls wait
-    // for the object, poll the feature level anyway, because a higher level lets the expiry be fired earlier.
+    // If the expiry has become a task (`last`), poll until the timers before it have become tasks too.
+    // An expiry that has not fired yet needs no polling: the scheduler hands it to `park` once it fires. But if calls
+    // wait for the object, poll the shard's feature level, because a higher level lets the expiry be fired earlier.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
     else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
   }
 
-  /** True if the expiry, or timers before it, have not been turned into tasks yet. They are recorded for `fire`. */
+  /**
+   * True if the expiry, or timers before it, have not been turned into tasks yet. It also adds their names to
+   * `#unfired`, so that `fire` turns them into tasks.
+   */
   #findUnfired(object: Expiring, expiry: Expiry, { timerMs }: Step): boolean {
     const { incarnation } = expiry;
     const found: TimerName[] = [];
@@ -336,8 +342,9 @@ export class Expirer {
     const leftMs = this.#effects.leftMs(expiry.incarnation);
     const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
     const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
-    // While an overdue expiry may still wait for effects, run only the handlers of their results. Otherwise run the
-    // handlers and the expiry together, which discards any task that the handlers start.
+    // `results` are the tasks that run the handlers of finished effects. While an overdue expiry may still wait for
+    // effects, run only these handlers. Otherwise run the handlers together with the expiry (`last`). Any task that the
+    // handlers start is then discarded.
     if (results.length > 0 && (waits || hasTime)) return results;
     if (!waits) {
       for (const task of unfinished) if (!results.includes(task)) this.#warn(task);

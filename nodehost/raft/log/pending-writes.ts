@@ -17,6 +17,7 @@ export interface PendingWrite {
   readonly snapshotIndex: Index;
 }
 
+/** The updates that the log store is writing and has not confirmed as durable yet, oldest first. */
 export class PendingWrites {
   #writes: readonly PendingWrite[] = EMPTY_LIST;
 

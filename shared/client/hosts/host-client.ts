@@ -571,7 +571,9 @@ export class HostClient {
   }
 
   /**
-   * Makes the host's replica read its stored data, as part of a scrub. The result's `kind` says how far that check is.
+   * Makes the host's replica read its stored data, as part of a scrub. The result's `kind` is the state of that check:
+   * "reading" (ask again), "sound", "damaged" or "unread".
+   *
    * `index` is the log index at which `markState` has made the replicas hash their state. The data is read only once
    * for each such index, so the call can be repeated to poll the progress.
    * @internal

@@ -114,7 +114,7 @@ export class BackupCalls {
     const { timeoutMs = Number.POSITIVE_INFINITY, signal, onProgress } = options ?? {};
     const limit = signal && { signal };
     return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
-      // A master that is busy with the backup may miss the timeout of one call.
+      // A master that is busy with the backup may not answer one poll in time. Ignore that timeout, and poll again.
       const progress = await this.get(id, limit).catch((error: unknown) => {
         if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
       });
@@ -133,7 +133,9 @@ export class BackupCalls {
     return (await this.listWithGaps(directory, options)).backups;
   }
 
-  /** Like `list`. `unanswered` has a sentence for each master that is left out. @internal */
+  /**
+   * Like `list`, but also returns `unanswered`, with a sentence for each master whose backups are left out. @internal
+   */
   async listWithGaps(
     directory = "",
     options?: ClientCallOptions,

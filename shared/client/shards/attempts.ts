@@ -36,7 +36,10 @@ const BUSY_ROUNDS = 4;
 
 /** Tells a `RetryingCall` how to make one attempt of its call, and when and where to retry. */
 export interface AttemptPolicy<T> {
-  /** Makes one attempt on `host`. It either returns a promise, or passes the result to `settler`. It never throws. */
+  /**
+   * Makes one attempt on `host`. Either it returns a promise of the result, or it returns undefined and passes the
+   * result to `settler`. It never throws.
+   */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
    * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
@@ -90,7 +93,7 @@ export interface ClientHostState {
    * replica.
    */
   forwarders(hosts: readonly HostClient[]): readonly HostClient[];
-  /** The error for a host that does not even answer pings. */
+  /** Returns the error with which to skip a host that does not even answer pings, or undefined for any other host. */
   silenceOf(host: HostClient): OpError | undefined;
   onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
   onUnreachable(address: string): void;
@@ -127,7 +130,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #rounds = 0;
   #busyRounds = 0;
   #timeoutMs = 0;
-  /** An attempt kept waiting on a silent host instead of moving on, because its own code may have blocked that host. */
+  /**
+   * True if an attempt kept waiting on a silent host instead of moving on to the next host, because the application
+   * code of this very call may have blocked that host. A late answer sets it too (`onLateAnswer`).
+   */
   #wasHeld = false;
   /** True if a host became unresponsive during an earlier attempt, so this call may have blocked it (hosts/fate.ts). */
   #isSuspect = false;
@@ -218,8 +224,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Handles a failed attempt. It continues in a microtask, because the call stream that reports the error may be in the
-   * middle of changing its lists.
+   * Handles a failed attempt. The work is deferred to a microtask, because the error may be reported by a gRPC stream
+   * of calls that is in the middle of updating its own lists.
    */
   reject(error: unknown): void {
     void Promise.resolve().then(() => {
@@ -265,8 +271,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. But they can
     // answer a query themselves, so they are asked in the last round, which `#overload` marks.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
-    // If the leader is overloaded, do not send a proposal to a follower. The follower would forward it past the
-    // leader's queue of waiting proposals, and make the leader's log too long.
+    // If the leader is overloaded, do not send a proposal to a follower. The follower would forward the proposal, which
+    // would then bypass the leader's queue of waiting proposals and make the leader's log too long.
     const wouldJumpQueue = this.#isBusy && this.#wasOverloaded && this.#attempt.method === undefined;
     if (host === undefined || skipsOthers || wouldJumpQueue) {
       this.#endRound(hosts, i, leftMs);

@@ -1,6 +1,8 @@
 /**
- * Remembers which methods are known to be quick, so that their calls can move away from a silent host (hosts/fate.ts).
- * Only answered calls are recorded, so the methods of the application bound the size of the table.
+ * Remembers which methods are known to be quick. If a host falls silent during the call of such a method, the call is
+ * unlikely to have blocked that host, so it can move on to another host (hosts/fate.ts).
+ *
+ * Only answered calls are recorded, so the table cannot have more entries than the application has methods.
  */
 
 /** A command or query of an object type, or the `lookup` of an app. */

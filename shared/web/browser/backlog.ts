@@ -14,7 +14,7 @@ import { OverloadPeriod } from "../../overload-period.js";
  * does not change it.
  */
 const INTERVALS = 5;
-/** No overload begins before the oldest call has waited for this share of its timeout. */
+/** The backlog is not considered overloaded until its oldest call has waited for this fraction of its timeout. */
 const OBSERVED_SHARE = 0.25;
 /** The fraction of its timeout that a call may wait in the browser client during an overload. */
 export const OVERLOAD_WAIT_SHARE = 0.1;
@@ -74,8 +74,8 @@ export class Backlog<Call extends TimedCall> {
   }
 
   /**
-   * True if a new call would wait too long and must be rejected. The rejection is recorded, which begins or extends the
-   * overload period.
+   * True if a new call would wait too long and must be rejected. As a side effect, the rejection is recorded. That
+   * begins or extends the overload period, during which a call may wait only for `OVERLOAD_WAIT_SHARE` of its timeout.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)

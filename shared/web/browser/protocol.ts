@@ -14,8 +14,8 @@ export const PROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
 /**
- * The longest timeout of a call. Together with `LATE_ATTEMPT_GRACE_MS`, it stays below the time for which hosts keep an
- * answer.
+ * The longest timeout of a call. This timeout plus `LATE_ATTEMPT_GRACE_MS` stays below the time for which hosts keep a
+ * stored answer, so that a retry still finds the answer.
  */
 export const TIMEOUT_MAX_MS = 240_000;
 /** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */

@@ -3,8 +3,10 @@
  * under a new id, so that late replies to the old id are dropped.
  *
  * Invariant: the request of a `follow` always has the position of the last rows that arrived, so no row is lost or
- * repeated. A browser cannot stop reading from a WebSocket. So the client reports what the loop has consumed, and the
- * server limits what it sends accordingly.
+ * repeated when the request is sent again.
+ *
+ * Flow control: a browser cannot stop reading from a WebSocket. So the client reports what the application's loop has
+ * consumed, and the server limits what it sends accordingly.
  */
 import { OpError } from "../../errors.js";
 import { cursorOf, type FollowPosition, rowWithCursor } from "../../objects/cursor.js";

@@ -84,9 +84,10 @@ export class Feeds {
         return;
       }
       reader.stamp = page.stamp;
-      // The browser must know its complete position, to resume from there after a lost connection. The first reply is
-      // sent even without rows. It gives the position that the option `last` resolved to. It also lets a React hook
-      // whose earlier attempt was refused see that it is allowed now.
+      // The browser must know its complete position, to resume from there after a lost connection. So a reply without
+      // rows is also sent if `born` has changed, or if the object has appeared for a reader with `untilRemoved`.
+      // The first reply is always sent, even without rows. It gives the position that the option `last` resolved to. It
+      // also lets a React hook whose earlier attempt was refused see that it is allowed now.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
@@ -254,8 +255,9 @@ class Feed implements FollowPosition {
       return undefined;
     }
     const { stamp, refused } = page;
-    // The host has not checked these readers if it is older than version 0.4, or if its `authorize` has only just begun
-    // to use the state. They must then read individually.
+    // A page without `refused` means that the host has not checked the individual readers. That happens if the host is
+    // older than version 0.4, or if its `authorize` has only just begun to use the state, so that the request listed no
+    // readers. If a check was needed, all readers of the group must leave the feed and read individually.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
@@ -295,9 +297,11 @@ class Feed implements FollowPosition {
     const from = this.after;
     for (const delivery of deliveries) this.#deliver(delivery, from);
     if (deliveries.length > 0) this.after = Math.min(...deliveries.map(({ page }) => page.upTo));
-    // The next page must also cover the readers that have joined during this read.
+    // Readers that have joined during this read may be at an earlier position. Move the feed's position back to the
+    // earliest reader, so that the next page covers them too.
     for (const { position } of this.#readers.keys()) this.after = Math.min(this.after, position.after);
-    // The frames are written before this promise resolves, so `tookMs` includes the writing.
+    // Yield to the event loop. The WebSocket frames are written before this promise resolves, so `tookMs` includes the
+    // time of writing them.
     await new Promise<void>((resolve) => void timers.soon(resolve));
     const tookMs = now() - beganMs;
     if (tookMs > SLOW_BROADCAST_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
@@ -305,7 +309,10 @@ class Feed implements FollowPosition {
 
   #deliver({ page, readers }: Delivery, from: number): void {
     const all = encodeValue(page.rows, "rows");
-    /** Encoded replies, by the id of the `follow`. Browsers that run the same code choose the same id, and share a frame. */
+    /**
+     * Encoded replies, by the id of the `follow`. A reply contains that id, but browsers that run the same code choose
+     * the same id, so they can share one encoded frame.
+     */
     const frames = new Map<number, Uint8Array>();
     // A page without a `stamp` means that `authorize` ignores the state. So readers that joined during this read need
     // no new check, and may get the page too.
