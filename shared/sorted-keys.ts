@@ -20,7 +20,8 @@ export class SortedKeys {
       this.#chunks.push([key]);
       return;
     }
-    // Keys often arrive in ascending order, as in a snapshot or a collection.
+    // Appending needs no search. That is worth a special case, because keys often arrive in ascending order, as in a
+    // snapshot or a collection.
     const at = last < key ? this.#chunks.length - 1 : this.#chunkOf(key);
     const chunk = this.#chunks[at] ?? [];
     if (last < key) chunk.push(key);

@@ -27,7 +27,10 @@ export class PlanContext {
   readonly view: PlanView;
   readonly current: CurrentReports;
   readonly capacity: HostCapacity;
-  /** The current time on the failure detector's effective clock (master/detect/clock.ts). */
+  /**
+   * The current time on the failure detector's effective clock, which advances only while this master can receive
+   * reports (master/detect/clock.ts).
+   */
   readonly nowMs: number;
   readonly seed: number;
   readonly memory: PassMemory;
@@ -75,7 +78,8 @@ export class PlanContext {
     this.seed = seed;
     this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
-    // This call updates each host's stall timer, which must also run while no repair is waiting for the host.
+    // The result is not needed here. The call is made because it updates each host's stall timer, which must also run
+    // while no repair is waiting for the host.
     for (const hostId of this.#incoming.keys()) this.areSnapshotTransfersStalled(hostId);
     this.slow = slowHosts(this);
   }
@@ -89,7 +93,8 @@ export class PlanContext {
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.noteRepair(operation.shardId);
-      // After the catch-up only membership changes remain, so the next snapshot transfer may begin.
+      // After the catch-up only membership changes remain. The repair then no longer counts as a snapshot transfer to
+      // its host, so that the next transfer may begin.
       const isCopying = operation.step <= operation.steps.findIndex(({ kind }) => kind === "catchUp");
       if (joins !== undefined && isCopying) this.countSnapshotTransfer(operation, joins.hostId);
       return;

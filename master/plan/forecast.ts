@@ -49,6 +49,7 @@ export interface DrainForecast extends Found {
   readonly members: number;
 }
 
+/** Predicts what draining these hosts would do: where their members would go, and which could not leave. */
 export function* forecastDrain(
   view: PlanView,
   nowMs: number,
@@ -73,7 +74,8 @@ export function* forecastDrain(
       found.blocked.push({ shardId, text: why });
       continue;
     }
-    // Check that the member can be placed even if the shard's obstacle is temporary.
+    // A shard with a temporary obstacle (`passing`) can change later. So check for it, too, that the members can be
+    // placed.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
     const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVoterHosts(facts);
     const isPlaced = placeAll({ ctx, held, voting, found }, moving);
@@ -127,8 +129,8 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
   for (const { role, hostId, replicaId } of moving) {
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
-    // A possible lack of space only delays a drain. So try again with the limits of the command `shard move`: the drain
-    // is refused only if that command would be refused as well.
+    // A possible lack of space only delays a drain. So if no host was found, try again with the limits of the command
+    // `shard move` (`mark: "order"`). The drain is refused only if that command would be refused as well.
     const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
     if ("place" in ordered && ctx.capacity.isAbove(ordered.place.hostId, DISK, "relief"))
       found.short.add(ordered.place.hostId);
@@ -184,7 +186,8 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
       if (!("place" in placement)) {
-        // A `replica:` group in the placement rules may be defined before hosts with its labels join.
+        // A `replica:` group in the placement rules may be defined before any host with its labels has joined. So a
+        // missing host for a slot with such filters counts as a temporary obstacle.
         const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
         tellUnplaced({ lines, against }, `${wanted - n} of role ${role} cannot be placed`, { ...placement, temporary });
         break;

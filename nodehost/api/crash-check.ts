@@ -45,8 +45,8 @@ export class PostCrashDataCheck {
   }
 
   /**
-   * Picks the next replica to check. Leaders come first, because their data answers the calls, and an unchecked leader
-   * tries to hand over its leadership, which it need not do once it has passed the check.
+   * Picks the next replica to check. Leaders come first, for two reasons. Their data answers the calls. And an
+   * unchecked leader tries to hand over its leadership, which it need not do once it has passed the check.
    */
   #next(): Replica | undefined {
     const due = [...this.#due];

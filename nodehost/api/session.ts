@@ -179,7 +179,7 @@ export class Session implements SessionState {
   }
 }
 
-/** See `Session.noOp`. */
+/** Returns a session without deduplication. The same as `Session.noOp`. */
 export function noOpSession(shardId: ShardId): Session {
   return Session.noOp(shardId);
 }

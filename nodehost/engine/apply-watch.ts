@@ -46,7 +46,7 @@ const OPENING_STALLED_MS = 5_000;
 
 interface Case {
   readonly diagnosis: ApplyDiagnosis;
-  /** Set once the state machine is damaged. It is then used instead of `diagnosis`. */
+  /** Set once the state machine is damaged. This tracker is then used instead of `diagnosis`. */
   damaged?: DamagedReplicaTracker;
   unready?: UnreadyReplicaTracker | undefined;
   nextHandOverMs: TimeMs;

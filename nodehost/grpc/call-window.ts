@@ -95,8 +95,9 @@ export class CallWindow {
   }
 
   /**
-   * Returns the current minimum of the window. It at most doubles every `LOOK_MS`. Little application code runs during
-   * a slow disk write, so calls then appear cheap. Without the limit, one such write would admit seconds of work.
+   * Returns the current minimum of the window. The minimum at most doubles every `LOOK_MS`. This limit on its growth is
+   * needed because little application code runs during a slow disk write, so calls then appear cheap. Without the
+   * limit, one such write would admit seconds of work.
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;

@@ -25,6 +25,10 @@ import type { PromotionPolicy, PromotionRefusal, PromotionResult, PromotionStatu
  */
 export const JOINING_PROMOTION_POLICY: PromotionPolicy = { maxLagEntries: 100, rounds: 3, timeoutMs: 2 ** 52 };
 
+/**
+ * Starts promoting a non-voting member: the leader makes it a voter once it has caught up as `policy` requires. Returns
+ * the reason if the promotion is refused.
+ */
 export function beginPromotion(s: RaftState, id: ReplicaId, policy: PromotionPolicy): PromotionRefusal | undefined {
   if (s.role !== "leader") return "notLeader";
   if (!s.membership.nonVotings.has(id)) return "notNonVoting";

@@ -1,7 +1,9 @@
 /**
- * Replication on the leader: sends entries to peers and advances the commit index. A leader never removes or replaces
- * entries of its own log (R11). It commits an entry of its own term, with all earlier ones, once a quorum has it
- * durably; the leader's log also counts only as far as it is durable (P01, P09, R5).
+ * Replication on the leader: sends entries to peers and advances the commit index.
+ *
+ * A leader never removes or replaces entries of its own log (R11). It commits an entry of its own term, and with it all
+ * earlier entries, once a quorum has stored that entry durably. The leader itself counts towards that quorum only for
+ * the entries that are durable in its own log (P01, P09, R5).
  */
 
 import { defined } from "../../shared/assert.js";
@@ -161,7 +163,8 @@ function collect(s: RaftState, peer: Progress): EntryBlock[] | undefined {
   }
   if (blocks.length > 0) return blocks;
   peer.fetching = true;
-  // No probe was sent, so there is no response to wait for. The probe is sent when the read has finished.
+  // The entries must be read from disk first, so no probe was sent, and there is no response to wait for. The probe is
+  // sent when the read has finished.
   peer.paused = false;
   return undefined;
 }
@@ -182,9 +185,9 @@ function requestSnapshot(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Frees the applied entries in memory, except those that a peer of this leader still lacks. Blocks that stay longer
- * reach the old generation of the heap, where they are expensive to collect. A new leader reads freed entries from its
- * disk.
+ * Frees the applied entries in memory, except those that a peer of this leader still lacks. Freeing them early matters
+ * because blocks that stay longer reach the old generation of the heap, where they are expensive to collect. If a
+ * follower later becomes the leader, it reads freed entries from its disk.
  */
 export function releaseEntries(s: RaftState): void {
   let index = s.log.applied;
@@ -212,7 +215,8 @@ function isInTouch(s: RaftState, peer: Progress): boolean {
   if (s.config.maxInMemLogBytes !== 0 || isPromoting(s) || seemsLost(s, peer)) return false;
   const { electionTimeoutMs: timeoutMs, heartbeatIntervalMs } = s.config;
   if (peer.entriesSentMs <= s.nowMs - timeoutMs || peer.lastContactMs <= s.nowMs - timeoutMs / 2) return false;
-  // Skip the heartbeat only if the next tick, which is the next opportunity to send one, comes early enough.
+  // Skip the heartbeat only if the next tick, which is the next opportunity to send one, still comes within a third of
+  // an election timeout after the last message.
   return s.nowMs + heartbeatIntervalMs - peer.lastSentMs < timeoutMs / 3;
 }
 

@@ -47,6 +47,10 @@ export function isTimeoutNowDue(s: RaftState): boolean {
   return s.log.pendingConfigs.length === 0 && s.peers.get(transfer.target)?.match === s.log.last;
 }
 
+/**
+ * Sends TimeoutNow to the target of the transfer once `isTimeoutNowDue`. The leader must then use no read lease for the
+ * rest of its term.
+ */
 export function sendTimeoutNowIfDue(s: RaftState): void {
   if (s.transfer === undefined || !isTimeoutNowDue(s)) return;
   s.transfer.asked = true;

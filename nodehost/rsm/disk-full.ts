@@ -7,6 +7,7 @@ import { isDiskFull } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { EntryFailure } from "./results.js";
 
+/** True if a state machine's error, or the cause that it wraps, means that the disk is full. */
 export async function isDiskFullError(error: unknown): Promise<boolean> {
   return isDiskFull(await reasonOf(error instanceof EntryFailure ? error.reason : error));
 }

@@ -73,6 +73,7 @@ export class SavedFiles implements SnapshotFiles {
   }
 }
 
+/** Drives one state machine in a test, as strictly as the contract allows. `found` collects the violations. */
 export class StateMachineTestDriver {
   readonly machine: StateMachineWithKind;
   readonly found: string[] = [];

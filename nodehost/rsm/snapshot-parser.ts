@@ -26,6 +26,7 @@ import {
   snapshotHeaderLength,
 } from "./snapshot-format.js";
 
+/** Options of a `SnapshotParser`: how it reports errors, and the callbacks for the parts before the payload. */
 export interface SnapshotParserOptions {
   readonly crc32: Crc32;
   /** Name of the file in error messages. */
@@ -40,6 +41,7 @@ export interface SnapshotParserOptions {
 
 type State = "prefix" | "header" | "sessions" | "blockHeader" | "block" | "files" | "trailer" | "done";
 
+/** Parses and verifies a snapshot file, which is fed to it in chunks of any size. */
 export class SnapshotParser {
   readonly #options: SnapshotParserOptions;
   #state: State = "prefix";

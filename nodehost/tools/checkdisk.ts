@@ -1,6 +1,6 @@
 /**
- * Measures whether a disk is fast enough for the log. Writes like the log for a few seconds, with one durable write at
- * a time into a zero-filled file, and describes what to expect.
+ * Measures whether a disk is fast enough for the log. For a few seconds it writes in the same way as the log does: one
+ * durable write at a time, into a zero-filled file. Then it describes what to expect of a host on that disk.
  */
 import { createHistogram } from "node:perf_hooks";
 import type { Env } from "../../shared/env/env.js";
@@ -9,7 +9,7 @@ import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 
-/** Size of the smallest frame of the log, and of a frame under load. */
+/** The sizes of the test writes. They match the smallest frame that the log writes, and a frame under load. */
 const SIZES_BYTES = [8 * 1024, 64 * 1024] as const;
 const FILE_BYTES = 16 * 1024 * 1024;
 const ZERO_CHUNK_BYTES = 1024 * 1024;

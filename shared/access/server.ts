@@ -249,7 +249,8 @@ export class Guard {
         if (review !== undefined) this.#streams.delete(review);
       };
       const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-        // No earlier interceptor wraps the call, so this is the innermost call object.
+        // No earlier interceptor wraps the call, so this is grpc-js's innermost call object, which has the HTTP/2
+        // `stream`.
         const { session } = (call as unknown as { readonly stream: ServerHttp2Stream }).stream;
         const shown = shownOf(metadata.get(AUTHORIZATION)[0], session && this.#sessions.of(session));
         const caller = this.#callerOf(shown);

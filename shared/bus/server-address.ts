@@ -106,7 +106,7 @@ export interface ProbeOptions {
 
 /** What `probeServer` has learned about a NATS server that answered. */
 export interface ProbeResult {
-  /** The IP address that has answered, because a name may have several. */
+  /** The IP address that has answered. The server's name may resolve to several addresses. */
   readonly address: string;
   /** True if the server offers or requires TLS. */
   readonly offersTls: boolean;
@@ -172,7 +172,8 @@ function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: Prob
   try {
     const own = { cert: read(tls?.certFile), key: read(tls?.keyFile) };
     const secure = connectTls({ socket, ...serverIdentityOptions(server), ...own, rejectUnauthorized: false });
-    // Closing with unread input would reset the connection, perhaps before the server has finished its handshake.
+    // `resume` discards the input. Closing with unread input would reset the connection, perhaps before the server has
+    // finished its handshake.
     return secure.on("secureConnect", () => secure.end()).resume();
   } catch {
     return undefined;

@@ -271,7 +271,7 @@ export interface IndexStatus {
    * indexes, it is the highest such number.
    */
   readonly failed: number;
-  /** The error of the first object that is missing for this reason. */
+  /** The error of the first object that `failed` counts. */
   readonly error: string;
   /** The same figures for each single index, with the index's version if it has one. Absent below feature level 4. */
   readonly each?: readonly {
@@ -370,7 +370,8 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   /** Name of the authenticated caller of a call. */
   readonly caller?: string;
   /**
-   * The error as a caller sees it: the method's name and the id of the exception, or the rule that the code has broken.
+   * The error as a caller sees it. For an exception, it has the method's name and the id of the exception. If the code
+   * has broken one of Drumline's rules, it names that rule.
    */
   readonly error: string;
   /** Number of failed runs. Absent for a call. */
@@ -577,8 +578,8 @@ export interface BackpressureTarget {
 }
 
 /**
- * A page of an import. A record with `ifRevision` (a conditional write) is sent in a separate page. The count of
- * written objects for that page then shows whether the record was written.
+ * A page of an import. A record with `ifRevision` (a conditional write) is sent alone, in a page of its own. The count
+ * of written objects for that page then shows whether the record was written.
  */
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
@@ -590,8 +591,8 @@ export interface ImportPage {
 /** The description of one shard operation, which clients, the gRPC service and hosts share. */
 export interface OperationSpec<Argument = unknown, Result = unknown> {
   /**
-   * The role that the caller needs. Ordinary clients have the role `data`. So use it only for an operation that the
-   * object's `authorize` checks, or that reveals nothing.
+   * The role that the caller needs. Ordinary clients have the role `data`. So choose `data` only for an operation that
+   * the object's `authorize` checks, or that reveals nothing.
    */
   readonly role: "data" | "operate" | "admin";
   /**
@@ -825,9 +826,11 @@ export const OPERATIONS = {
     })),
   }),
   /**
-   * Adds timers to an object that an import has written. Without `key`, it only validates the timers. `missingPages` is
-   * the number of pages that follow this page. If `missingPages` is given, the timers are added as suspended. The page
-   * is then ignored unless the object's timers are suspended and this is the next page that the object expects.
+   * Adds a page of timers to an object that an import has written. Without `key`, it only validates the timers.
+   *
+   * `missingPages` is the number of pages that follow this page. If it is given, the timers are added as suspended, and
+   * only under two conditions: the object's timers are suspended, and this is the next page that the object expects.
+   * Otherwise the page is ignored.
    */
   setTimers: operation<
     {

@@ -22,10 +22,10 @@ import { OverloadMeter } from "./overload-meter.js";
 const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
- * The time budget for calls grows with the host's other work. If that work took 4 ms in the last event loop iteration,
- * calls get at least this factor times 4 ms, up to the limit that `SILENCE_SHARE` sets. Each iteration has a fixed cost
- * for the log write and the messages, so short iterations would lower the throughput of a host on which many shards are
- * busy.
+ * The time budget for calls is at least this factor times the duration of the host's other work, up to the limit that
+ * `SILENCE_SHARE` sets. For example, if the other work took 4 ms in the last event loop iteration, calls get 32 ms.
+ * Each iteration has a fixed cost for the log write and the messages, so short iterations would lower the throughput of
+ * a host on which many shards are busy.
  */
 const HOST_GROWTH = 8;
 /**
@@ -79,7 +79,7 @@ export class CallScheduler {
    */
   #scheduledMs: TimeMs | undefined;
   #hasAccepted = false;
-  /** When the current pause for accepting new connections began (see `onAccepted`). */
+  /** When queued calls began their current pause, which lets the host accept new connections (see `onAccepted`). */
   #skippingSinceMs: TimeMs | undefined;
 
   constructor(env: Pick<Env, "now" | "timers">, silenceMaxMs: () => number = () => Number.POSITIVE_INFINITY) {

@@ -284,7 +284,8 @@ export interface NodeHostInfo {
   /** Clock of the machine in milliseconds since 1970; 0 or absent if the host does not report it. */
   readonly clockMs?: number;
   /**
-   * The deployment time that the host has learned from the masters, in milliseconds since 1970; 0 or absent if unknown.
+   * The deployment time (the median of the hosts' clocks) that the host has learned from the masters, in milliseconds
+   * since 1970; 0 or absent if unknown.
    */
   readonly timeMs?: number;
   /** Time since the start of the host; 0 or undefined if unknown. */
@@ -381,7 +382,7 @@ export interface HostLoad {
 export interface HostOverload {
   /** Calls that the host or its clients have rejected, because they could not be answered in time. */
   readonly rejectedPerSecond: number;
-  /** The share of the event loop that queries and the commands of objects take. */
+  /** The percentage of the event loop's time that is spent on queries and on the commands of objects. */
   readonly busyPercent: number;
   /** Up to five shards that cause most of the load, the hottest first. */
   readonly shardIds: ShardId[];
@@ -416,9 +417,9 @@ export interface RequestFence {
 }
 
 /**
- * Tells the masters which kinds of requests a host understands. Hosts of this version report this value as
- * `controlLevel`, and so do all older versions that may run alongside it. A host cannot decode an unknown kind, so each
- * new kind needs a new level, and masters must send it only to hosts that report that level.
+ * Tells the masters which kinds of requests a host understands. Hosts report this value as `controlLevel`. All older
+ * versions that may run alongside this version report the same value. A host cannot decode an unknown kind, so each new
+ * kind needs a new level, and masters must send it only to hosts that report that level.
  */
 export const CONTROL_LEVEL = 5;
 
@@ -472,8 +473,10 @@ export type HostAction =
     }
   /**
    * Creates this host's replicas of the new shards of a split, from its replica of the original shard. That replica is
-   * in the phase "sealed", and no longer changes. The request's shard id and `replicaId` name the first new shard
-   * instead of the original shard, so that requests to the original shard do not wait behind this request.
+   * in the phase "sealed", and no longer changes.
+   *
+   * A host runs the requests for one shard in order. So the request's shard id and `replicaId` name the first new shard
+   * instead of the original shard, and requests to the original shard do not wait behind this request.
    */
   | {
       readonly kind: "createChildren";
@@ -501,7 +504,7 @@ export type HostAction =
   | { readonly kind: "remove"; readonly replicaId: ReplicaId; readonly configChangeIndex: Index }
   /** Stops a replica that is not a member any more. Its data stays until `removeData`. */
   | { readonly kind: "stop"; readonly replicaId: ReplicaId }
-  /** Stops a replica that is not a member, if necessary, and deletes its data. */
+  /** Deletes the data of a replica that is not a member. If the replica still runs, it is stopped first. */
   | { readonly kind: "removeData"; readonly replicaId: ReplicaId };
 
 /** The replica of a new shard that a split makes on one host. */
@@ -621,7 +624,10 @@ export interface RegistryChange {
   readonly isCurrent: boolean;
   /** True if the changes so far cover the whole registry, so that whatever they have not listed does not exist. */
   readonly isComplete: boolean;
-  /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
+  /**
+   * All keyspaces whose shards are not all created yet. Every update has the whole list, even if the list has not
+   * changed. Absent if there are none.
+   */
   readonly creatingKeyspaces?: readonly string[];
   /**
    * The keyspace for clients that name none: the most recent keyspace that was at some time the only one. For example,
@@ -648,7 +654,8 @@ export interface RegistryShard {
    */
   readonly slots?: ShardSlots;
   /**
-   * Set instead of `slots` if the keyspace was restored from a backup. Clients of version 0.2 do not see this field.
+   * Set instead of `slots` if the keyspace was restored from a backup. Only clients that name that keyspace may use it.
+   * Clients of version 0.2 do not see this field.
    */
   readonly copySlots?: ShardSlots;
   /**

@@ -25,6 +25,7 @@ export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as con
 export const OBJECT_ROWS_MAX = 500;
 /** The name of the row that sums up all rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
 export const OTHER_ROW_NAME = "(other)";
+/** Maximum number of keyspaces for which a host's report has statistics. */
 export const REPORTED_KEYSPACES_MAX = 256;
 
 /**

@@ -71,6 +71,7 @@ function bufferOf(bytes: Uint8Array): Buffer {
 
 const membershipCall = { request: v1.MembershipRequest, reply: v1.MembershipReply };
 
+/** The methods of a host's gRPC service, each with its path and its message types. */
 export const NODE_HOST_SERVICE = {
   propose: unary("NodeHost/Propose", { request: v1.ProposeRequest, reply: v1.ProposeReply }),
   proposeBatch: unary("NodeHost/ProposeBatch", { request: v1.ProposeBatchRequest, reply: v1.ProposeBatchReply }),
@@ -111,6 +112,7 @@ export const NODE_HOST_SERVICE = {
   ping: unary("NodeHost/Ping", { request: v1.PingRequest, reply: v1.PingReply }),
 };
 
+/** The methods of the masters' gRPC service, each with its path and its message types. */
 export const MASTER_SERVICE = {
   status: unary("Master/Status", { request: v1.StatusRequest, reply: v1.StatusReply }),
   listHosts: unary("Master/ListHosts", { request: v1.ListHostsRequest, reply: v1.ListHostsReply }),
@@ -211,8 +213,8 @@ export type Handlers<Service extends Record<string, AnyMethod>> = {
 type AnyHandler = (request: unknown, context: CallContext) => Promise<unknown> | AsyncIterable<unknown>;
 
 /**
- * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError; the caller
- * only gets DL_ERR_INTERNAL. `limits` are the GrpcServerLimiter of the server.
+ * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError. The remote
+ * caller then gets only DL_ERR_INTERNAL. `limits` is the GrpcServerLimiter of the server.
  */
 export function serve<Service extends Record<string, AnyMethod>>(
   service: Service,

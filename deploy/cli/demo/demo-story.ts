@@ -380,7 +380,7 @@ export class DemoStory {
     return placed.map((one) => one.address);
   }
 
-  /** Shards of which the host runs or stores a replica that is not a member. */
+  /** Returns the ids of the shards for which the host runs or stores a replica that is not a member. */
   async #nonMembersOn(host: Member): Promise<number[]> {
     const infos = await this.#views.infos(this.#hostAddresses());
     const info = infos.find((one) => one.hostId === host.hostId);

@@ -1,10 +1,10 @@
 /**
- * `drumline demo`: runs a whole deployment on this machine, with a process for each part. While clients write, it loses
- * a NodeHost and its leading master, and repairs itself. Then every write is checked. This file handles the overall
- * timeout, the output and the exit code; demo-story.ts contains the steps.
+ * `drumline demo`: runs a whole deployment on this machine, with a process for each part. While clients write, the
+ * deployment loses a NodeHost and its leading master, and repairs itself. Then every write is checked. This file
+ * handles the overall timeout, the output and the exit code; demo-story.ts contains the steps.
  *
- * Invariant: the exit code depends only on the numbers of lost, duplicated and acknowledged writes, on fully replicated
- * shards, and on equal replicas.
+ * Invariant: the exit code depends only on the numbers of lost, duplicated and acknowledged writes, on whether the
+ * shards are fully replicated, and on whether their replicas are equal.
  */
 import { fileURLToPath } from "node:url";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
@@ -28,7 +28,10 @@ export interface DemoOptions extends StoryOptions {
 
 /** Time limit for everything up to the report. */
 const TOTAL_LIMIT_MS = 240_000;
-/** Upper limit of --down-after. With a longer time, detecting the dead host alone would exceed `TOTAL_LIMIT_MS`. */
+/**
+ * Upper limit of --down-after. The demo waits that long to detect the dead host, and must still finish within
+ * `TOTAL_LIMIT_MS`.
+ */
 const DOWN_AFTER_DEMO_MAX_MS = 30_000;
 
 /** Resolves to the exit code. Rejects with DL_ERR_INVALID_ARGUMENT for invalid numbers. */

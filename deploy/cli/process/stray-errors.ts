@@ -37,7 +37,8 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
         { ...logFieldsOf(error), origin },
         "the application left an error unhandled; the host keeps running",
       );
-      // An unhandled error of `onError` itself is not passed to it again, or it would loop forever.
+      // An unhandled error that comes from the application's own `onError` handler (`track`) is not passed to that
+      // handler again, or it would loop forever.
       if (!isInErrorHandler()) track?.(error, { kind: "stray" });
       return;
     }
@@ -53,10 +54,12 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
 }
 
 /**
- * True if an uncaught error is the application's, judging by its stack trace. The process may continue after an
- * exception only if that exception has interrupted no Drumline function. So the outermost caller, at the bottom of the
- * stack, must be the application's code. A rejection interrupts nothing, and counts as the application's unless
- * Drumline is the only code in its stack. Frames of Node and of other installed packages are ignored.
+ * True if an uncaught error is the application's, judging by its stack trace. Frames of Node and of other installed
+ * packages are ignored.
+ * - After an exception, the process may continue only if the exception has interrupted no Drumline function. So the
+ *   outermost caller, at the bottom of the stack, must be the application's code.
+ * - An unhandled rejection interrupts nothing. It counts as the application's unless Drumline is the only code in its
+ *   stack.
  */
 export function isApplicationError(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));

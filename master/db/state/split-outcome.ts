@@ -74,7 +74,10 @@ export function pruneSplits(state: MasterState): void {
   }
 }
 
-/** Builds a child's shard record. It has no `create` operation and no initial members, so it never starts empty. */
+/**
+ * Builds the shard record of a split's child. The record has no `create` operation and no initial members, so the
+ * masters never start the child with an empty state instead of its parent's data.
+ */
 function recordOf(state: MasterState, child: SplitChild, spec: ShardSpec, atMs: number): ShardRecord {
   return {
     shardId: child.shardId,

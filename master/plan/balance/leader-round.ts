@@ -119,8 +119,9 @@ export class LeaderBalancingRun {
   }
 
   /**
-   * Chooses the shard whose leadership `from` passes to `to`. It prefers the shard that evens out its group the most,
-   * and then the shard with the least load.
+   * Chooses the shard whose leadership `from` passes to `to`. It prefers the shard that evens out its balancing group
+   * the most, which is the group in which the leader count of `from` exceeds that of `to` by the most. Among equals, it
+   * prefers the shard with the least load.
    */
   chooseShard(
     tally: LeaderTally,

@@ -14,6 +14,9 @@ import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./op
 import { requestCurrentStep } from "./operation-steps.js";
 import { assessShardLoss, hasMoreCompleteLog, type ShardLoss } from "./survivors.js";
 
+/**
+ * Plans the next step of an open recovery, in which one survivor becomes the only member of a shard without a quorum.
+ */
 export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
   const step = operation.steps[0];
   const survivor = step?.targets[0];

@@ -177,8 +177,8 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObs
   const open = openSplits(db).find(({ keyspace }) => keyspace === name);
   if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
   if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
-  // Every shard of the keyspace needs a leader, because the shard that is split serves no calls until its objects'
-  // messages to the other shards are delivered.
+  // Every shard of the keyspace needs a leader. The shard that is split serves no calls until its objects' messages to
+  // the other shards are delivered, and a shard without a leader cannot accept them.
   const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
 }

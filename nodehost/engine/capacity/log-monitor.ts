@@ -29,6 +29,7 @@ interface Failure {
   readonly retryAtMs: TimeMs;
 }
 
+/** The dependencies of a `LogMonitor`. `replica` looks up this host's replica of a shard. */
 export interface LogMonitorPorts {
   readonly logDb: LogDb & ReportsDiskUsage;
   readonly logger: Logger;

@@ -39,6 +39,7 @@ const UNITS = [
   [1_000, "s"],
 ] as const;
 
+/** What `LeaderlessShards` needs from its host: addresses, connections, and when each other host was last heard. */
 export interface LeaderlessPorts {
   readonly env: { readonly now: () => TimeMs; readonly logger: Logger; readonly metrics: Metrics };
   readonly hostId: HostId;

@@ -28,7 +28,8 @@ import type { Finding } from "./findings.js";
 const OWNERS_BYTES = 64 * 1024 * 1024;
 const OWNER_BYTES = 200;
 /**
- * Checks run in batches of this duration, each under one `node:vm` timeout, because starting a timeout costs a thread.
+ * Checks run in batches of this duration. A whole batch shares one `node:vm` timeout, because each timeout starts a
+ * thread.
  */
 const SLICE_MS = 100;
 const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
@@ -62,7 +63,10 @@ export interface RehearsalOptions {
 class Owners {
   readonly collections = new Map<number, StoredCollectionRef>();
   readonly incarnations = new Set<number>();
-  /** Position of the first object that did not fit; undefined while all did. */
+  /**
+   * Position, among the snapshot's objects, of the first object that did not fit into the memory budget. The next pass
+   * begins there. Undefined while all objects fit.
+   */
   next: number | undefined;
   readonly #first: number;
   #position = -1;
@@ -111,7 +115,10 @@ export class Rehearsal {
     return { checked, migrated, failures, warnings, isComplete: !this.#hangs, findings: findings.list(), unlisted };
   }
 
-  /** Checks everything in one shard, unless a function has hung. Throws MalformedError. */
+  /**
+   * Checks everything in one shard, unless an application function has hung. `payload` must read the shard's snapshot
+   * from the start at each call, because the check may need several passes. Throws MalformedError.
+   */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#hasIndexes) await this.#readIndexes(payload());
     for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {

@@ -1,9 +1,10 @@
 /**
- * Serves the two reads of `follow`, a page of rows and the end of a collection, to the callers that `authorize` allows.
+ * Serves the two reads of `follow` to the callers that `authorize` allows. One read returns a page of rows, and the
+ * other returns the end of a collection.
  *
- * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If the state decides who may
- * follow, each page tells the web server which users must not get it. A web server that is too old to name its readers
- * gets no shared stream.
+ * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If `authorize` uses the
+ * object's state to decide who may follow, each page tells the web server which users must not get it. For that, the
+ * web server must list its users in the request. A web server that is too old to do so gets no shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";

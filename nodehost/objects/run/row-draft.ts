@@ -1,6 +1,7 @@
 /**
- * The rows of one object as its commands see them: the stored rows, overlaid with the changes of the commands that
- * share an outcome. The changes of the last command are tentative until `commit`.
+ * The rows of one object as its commands see them: the stored rows, overlaid with the changes of the commands that have
+ * run since. These commands share an outcome, so their changes go into the log together. The changes of the last
+ * command are tentative until `commit`.
  */
 
 import { advanceAppendCounter, justAfter, type KeyRange } from "../../../shared/objects/order.js";

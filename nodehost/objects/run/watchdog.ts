@@ -16,6 +16,7 @@ import { checkInterrupts } from "../../../shared/patches/interrupt.js";
  * method names begin. Each name is one byte for its length, followed by UTF-8.
  */
 export const WatchdogField = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
+/** The number of int32 fields in the shared memory, before the method names. */
 export const WATCHDOG_FIELD_COUNT = WatchdogField.NamesAt / 4;
 /**
  * How often the watchdog thread checks the running code within one time limit. Code counts as hung after this many

@@ -1,18 +1,24 @@
 /**
  * The change log of a shard: which objects, rows and timers have changed, without their values
- * (docs/internals/change-log.md). It is a stream of items, and a position in it is a byte offset. The newest items are in
- * the head of the snapshot, so most entries touch no table. The others are in segments, which are rows.
+ * (docs/internals/change-log.md). It is a stream of items, and a position in it is a byte offset.
+ *
+ * The newest items (the "tail") are kept in the log's head, which is part of the snapshot header. So most Raft entries
+ * touch no table. Older items are in segments, each of which is a row in the table of rows.
+ *
+ * In these formats, "entry" is the Raft entry that turns the change log on, and "bound" is the log's size limit:
  *
  *   entry    varint bound in bytes (0 turns the log off), varint time, text that differs each time
- *   head     varints: id, log index of its entry, bound, first offset, time of that, offset of the tail, checksum; bytes
- *            of the tail
+ *   head     varints: id, log index of its entry, bound, first offset, time of that offset, offset of the tail,
+ *            checksum; then the bytes of the tail
  *   segment  under the prefix `changes`: "c", log index of the entry, offset of its end, time → items
  *   item     u8 kind; for a checksum a u32; otherwise text type and text key, and for all kinds but state also a text
  *            name, a varint count and texts of keys
  *
- * Invariants: no item spans two segments. The items of each entry begin with the checksum of all logged entries before
- * it, so two logs with the same checksum at an offset have the same history up to there. Only segments that end more than
- * the bound before the end of the log are trimmed.
+ * Invariants:
+ * - No item spans two segments.
+ * - The items of each Raft entry begin with the checksum of all logged entries before it. So two logs with the same
+ *   checksum at an offset have the same history up to there.
+ * - A segment is trimmed only if the log has grown by more than the bound since the end of that segment.
  */
 import { crc32 } from "node:zlib";
 import { defined } from "../../../shared/assert.js";
@@ -69,8 +75,8 @@ export interface ChangeItem extends ObjectName {
 /** The part of a change log that is stored in the snapshot header: its settings, offsets and newest items. */
 export interface ChangeLogHead {
   /**
-   * Differs between the logs of different shards, and each time that a log is turned on. The children of a split
-   * inherit it.
+   * Identifies the change log. It differs between the logs of different shards, and changes each time that a log is
+   * turned on. The children of a split inherit the id of their parent's log.
    */
   readonly id: number;
   readonly bornIndex: number;
@@ -83,6 +89,7 @@ export interface ChangeLogHead {
   readonly tail: Uint8Array;
 }
 
+/** The change log of one shard: a record of which objects, rows and timers have changed, for the change feed. */
 export class ChangeLog {
   readonly id: number;
   /** The common prefix of the row keys of this log's segments. */
@@ -175,7 +182,8 @@ export class ChangeLog {
   checksumAt(offset: number): number | undefined {
     if (offset >= this.end) return offset === this.end ? this.checksum : undefined;
     const { r, start } = this.#segmentAt(offset);
-    // An offset from a diverged history may point into the middle of an item, so walk from the start of the segment.
+    // A reader's offset may come from another history of the log, for example from before a restore. It may then point
+    // into the middle of an item, so walk from the start of the segment.
     while (start + r.offset < offset) readItem(r, start);
     return start + r.offset === offset && r.u8() === ItemKind.Checksum ? readChecksum(r) : undefined;
   }
@@ -244,7 +252,10 @@ export class ChangeLog {
   }
 }
 
-/** A checksum has a fixed width, so that offsets depend only on what has changed. */
+/**
+ * Writes a checksum as four bytes. With a varint, the offsets of later items would depend on the checksum's value, and
+ * not only on what has changed.
+ */
 function writeChecksum(w: ValueWriter, checksum: number): void {
   for (let shift = 0; shift < 32; shift += 8) w.u8((checksum >>> shift) & 0xff);
 }

@@ -1,14 +1,17 @@
 /**
  * The indexes of a shard from feature level 4 on, where each index is kept, built ("filled") and dropped independently.
- * Part of the replicated state, in these prefixes of the table of rows (shard-data.ts):
+ * They are part of the replicated state, in these prefixes of the table of rows (shard-data.ts). The "start" of an
+ * index is the common prefix of its keys.
  *
  *   indexSets  type → IndexSet
  *   entries    start of an index, value, object key → nothing
  *              start of an index, "!", object key → why the object is left out
  *
- * Invariants: an outcome declares the indexes of the code that ran, so every object that changes gets its entries in
- * the same step, and the others get theirs from the fill. An index keeps its entries for as long as its name and
- * version are declared. The start of an index is never used again.
+ * Invariants:
+ * - An outcome declares the indexes of the code that ran. So every object that changes gets its entries in the same
+ *   step, and all other objects get their entries from the fill.
+ * - An index keeps its entries for as long as its name and version are declared.
+ * - The start of an index is never used again for another index.
  */
 import { encodeNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";

@@ -3,8 +3,8 @@
  *
  *   provenance  varint version, text seed
  *
- * The provenance of a task follows its kind, which then has the bit `HAS_PROVENANCE`. So work without provenance
- * keeps the bytes of 0.3.
+ * In a stored task, the provenance follows the task's kind, which then has the bit `HAS_PROVENANCE`. So a task without
+ * provenance is encoded exactly as in version 0.3.
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 

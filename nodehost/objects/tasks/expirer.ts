@@ -53,12 +53,18 @@ const NO_TASKS: readonly Task[] = [];
 export interface ExpirerListener {
   /** Called when `take` may have new tasks to return. */
   onWork(): void;
-  /** Called when the object is gone or has a later expiry, with the tasks that the scheduler has handed over. */
+  /**
+   * Called when the object is gone, or its expiry has moved to a later time. `tasks` are those that the scheduler had
+   * handed over with `park`, and now gets back.
+   */
   onEnded(object: ObjectName, tasks: readonly Task[]): void;
 }
 
 interface Expiring extends ObjectName {
-  /** The object's incarnation (state/stored-object.ts); 0 until the object is first examined. */
+  /**
+   * The object's incarnation: an id that changes if the object is removed and created again (state/stored-object.ts).
+   * It is 0 until the object is first examined.
+   */
   incarnation: number;
   parked: Task[];
   /** True if the object has too many timers to fire them ahead of the shard's backlog of due timers. */
@@ -66,12 +72,12 @@ interface Expiring extends ObjectName {
   deadline: TimerHandle | undefined;
 }
 
-/**
- * No timer in the shard's table of timers is due before this time. So all earlier timers have been turned into tasks.
- */
+/** The times that the task scheduler passes in for one of its steps. */
 interface Step {
   readonly now: number;
-  /** No timer in the table is due before this time. */
+  /**
+   * No timer in the shard's table of timers is due before this time. So all earlier timers have been turned into tasks.
+   */
   readonly timerMs: number;
 }
 
@@ -124,8 +130,10 @@ export class Expirer {
 
   /**
    * True if the task must be set aside because a newer version has written its object. This applies to the object's due
-   * expiry, and to its later timers. Other tasks are marked as waiting for that version, but these must not be. The
-   * mark would overwrite their due times, which decide whether they run when the version is back.
+   * expiry, and to the timers that are due after that expiry.
+   *
+   * The object's other tasks are marked as waiting for that version instead. That mark would overwrite the due times of
+   * the expiry and the later timers, and these times decide whether they run when the newer version is deployed again.
    */
   isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;
@@ -146,7 +154,7 @@ export class Expirer {
     this.onChanged(object);
   }
 
-  /** Takes over a due task of an expired object from the task scheduler. It must not be a message. */
+  /** Takes over a due task of an expired object from the task scheduler. The task must not be a message. */
   park(task: Task): void {
     const object = this.#enter(task);
     object.parked.push(task);

@@ -111,9 +111,12 @@ export interface RestoreShardsOptions extends OrderOptions {
   readonly shards?: readonly ShardRef[];
 }
 
-/** A replica that moves to another host. */
+/** Result of `moveReplica`, which moves a replica to another host. */
 export interface ReplicaMove {
-  /** The id to pass to `waitForOperation`. It is 0 in a dry run, and if the new host already has a replica. */
+  /**
+   * The id to pass to `waitForOperation`. It is 0 in a dry run, and if the move is already done: the new host has a
+   * replica, and the old host has none.
+   */
   readonly operationId: number;
   /** Description of what will happen. */
   readonly plan: readonly string[];
@@ -238,7 +241,10 @@ export interface BackupStatus {
   readonly needsAttention: boolean;
   /** The setting `backupSchedule`; "" if no backups are scheduled. */
   readonly schedule: string;
-  /** The first scheduled time whose backup has not ended; 0 if there is none. */
+  /**
+   * The first scheduled time whose backup has not ended; 0 if there is none. It is in the past while that backup runs,
+   * or if it was missed.
+   */
   readonly dueAtMs: number;
   /** The id of the running backup, or "" if no backup runs. */
   readonly runningId: string;
@@ -277,7 +283,7 @@ export interface DetailedStatus extends MastersStatus {
   readonly version: string;
   readonly replicaId: number;
   readonly busConnected: boolean;
-  /** The Raft term of shard 0, which holds the masters' state. Its lineage increases with each recovery. */
+  /** The Raft term and the lineage of shard 0, which holds the masters' state. Each recovery increases the lineage. */
   readonly term: number;
   readonly lineage: number;
   readonly configChangeIndex: number;

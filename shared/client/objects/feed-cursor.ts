@@ -1,8 +1,11 @@
 /**
  * The cursor of the change feed. Readers store it, so every later version must read this form.
  *
- *   cursor  base64url of: u8 version (1); varint count and texts of the types (0: all); varint count, each a varint first
- *           slot and the bytes of the position in the shard that begins there; varint CRC-32 of all that
+ * A cursor is the base64url encoding of:
+ * - u8 version (1);
+ * - varint count, and the texts of the object types that the reader follows (count 0: all types);
+ * - varint count of shards, and for each shard its first slot as a varint and the bytes of the position in that shard;
+ * - varint CRC-32 of all the above.
  */
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../codec/bytes.js";
@@ -22,7 +25,8 @@ export type FeedPositions = Map<number, Uint8Array>;
 type Types = readonly string[] | undefined;
 
 /**
- * Encodes the positions of a change feed's reader, and the object types that it follows, as the string that it stores.
+ * Encodes the positions of a change feed's reader, and the object types that the reader follows, as a cursor: the
+ * string that the reader stores.
  */
 export function encodeCursor(positions: FeedPositions, types: Types = []): string {
   const w = new ValueWriter().u8(VERSION).varint(types.length);

@@ -12,6 +12,7 @@ const SLOT_WORDS = 4;
 /** Two 32-bit checksums of an object's or row's content, which show whether a duplicate has different content. */
 export type Checksums = readonly [number, number];
 
+/** Returns a 32-bit, non-cryptographic checksum of a sequence of strings and byte arrays. */
 export function checksumOf(...parts: readonly Part[]): number {
   return hashOf(parts, 0x9e3779b1);
 }

@@ -21,8 +21,8 @@ const WRITTEN = "written ";
 export type ObjectName = { readonly type: string; readonly key: string };
 
 /**
- * Access to all shards of the keyspace. This `operate` does not retry on the child shards after a split, so its callers
- * must use `successors`.
+ * Access to all shards of the keyspace. If a shard was split, `operate` does not retry the operation on the child
+ * shards. Its callers must find those shards with `successors`.
  */
 export interface ImportKeyspaceAccess {
   shardIds(): Promise<readonly ShardId[]>;

@@ -46,7 +46,10 @@ export interface AttemptPolicy<T> {
    * replica forwards by itself.
    */
   forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
-  /** Returns the shard to call before the hosts are tried again. Default: the shard stays the same. */
+  /**
+   * Called before each further round over the hosts. Returns the shard to call in that round, because the key may have
+   * moved to another shard. Default: the shard stays the same.
+   */
   locate?(): ShardId;
   /** True if the call may be retried after this error. */
   again(error: OpError): boolean;
@@ -65,9 +68,9 @@ export interface AttemptPolicy<T> {
   /** True for a host that must answer a ping before it gets the call. */
   needsCheck?(address: string): boolean;
   /**
-   * The application method that the call runs. It runs only on the host that receives the call, and may block that
-   * host. It is omitted for proposals: every replica applies them anyway, so repeating a proposal blocks no further
-   * host.
+   * The application method that the call runs. The method runs only on the host that receives the call, and may block
+   * that host, so a retry on another host could block that one too. It is omitted for proposals: every replica applies
+   * them anyway, so repeating a proposal blocks no further host.
    */
   readonly method?: MethodName | undefined;
   /** Which replica is tried first. Default: the leader. */
@@ -176,7 +179,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   get holdUntilMs(): number {
     const { method } = this.#attempt;
-    // A host that only forwards the call runs no application code for it.
+    // The call cannot have blocked its host if it is a proposal (no `method`), or if the host only forwards it and so
+    // runs no application code for it.
     if (method === undefined || this.#isForwarded) return NEVER;
     return holdUntilMs({
       timeoutMs: this.#timeoutMs,
@@ -268,8 +272,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
-    // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. But they can
-    // answer a query themselves, so they are asked in the last round, which `#overload` marks.
+    // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. They are still
+    // asked every `BUSY_ROUNDS` rounds. They are also asked in the call's last round (`#overload` is then set), because
+    // they can answer a query themselves.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
     // If the leader is overloaded, do not send a proposal to a follower. The follower would forward the proposal, which
     // would then bypass the leader's queue of waiting proposals and make the leader's log too long.
@@ -328,7 +333,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (host === undefined || !this.#handleError(host, error)) return;
     if (isUnreached(error)) this.#unreached += 1;
     // Forward only an attempt that was never sent. A host that stopped responding after it got the call has probably
-    // died, so the other hosts are asked first.
+    // died, so forwarding to it would not help. The other hosts are asked first.
     const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
     if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
   }
@@ -345,7 +350,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     const leftMs = this.#leftMs();
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
-    // The target of a forwarded attempt uses the attempt's time limit to decide whether its backlog is too long. So
+    // The target of a forwarded attempt rejects the attempt if its backlog is too long for the attempt's time limit. So
     // after an overload error, give the attempt all the time that the call has left.
     const givenMs = this.#wasOverloaded ? Math.ceil(leftMs) : this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
@@ -364,8 +369,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #handleError({ address }: HostClient, error: unknown): boolean {
     if (this.#endIfMoved()) return false;
     this.#attempt.onError?.(address, error);
-    // The timeout of a very short attempt does not count against the host. Avoiding a healthy leader would send the
-    // next calls to followers, which reject them.
+    // The timeout of a very short attempt does not count against the host. Otherwise the client could start to avoid a
+    // healthy leader, and would send the next calls to followers, which reject them.
     const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= GRACE_MS;
     this.#isSuspect ||= this.#wasHeld;
     // The timeout of a proposal under overload does not count against the host. Sending proposals through another host
@@ -390,8 +395,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
     if (error instanceof BacklogError && !error.isStalled) {
-      // A retry would join the same queue with less time, and multiply the overload. Only a read (which has a `share`)
-      // continues, because other replicas can serve it.
+      // A retry would join the same queue with less time, and multiply the overload. Only a read continues, because
+      // other replicas can serve it. Reads are the calls whose attempt policy sets `share`.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
@@ -404,8 +409,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   #onOverloaded(error: OpError): void {
-    // Keep retrying in two cases: an abandoned attempt may still be answered, or this was the first forwarded attempt,
-    // which did not have the call's whole timeout.
+    // Keep retrying in two cases. With `#isSuspect`, an abandoned attempt may still be answered. And if this is the
+    // first overload error and the attempt was forwarded, that attempt did not have the call's whole timeout.
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
     if (!mayStillSucceed && this.#isShardOverloaded) this.#overload = error;

@@ -19,7 +19,7 @@ const PROBATION_CALLS = 100;
  * are unlikely to be what blocks it.
  */
 export class QuickMethods {
-  /** The number of quick calls that each method still needs, by type and name. */
+  /** For each method, by type and name: how many more quick calls it needs before it counts as quick. */
   readonly #needed = new Map<string, Map<string, number>>();
 
   has({ type, name }: MethodName): boolean {

@@ -85,8 +85,8 @@ export class Backlog<Call extends TimedCall> {
   }
 
   /**
-   * True if a waiting call would not be answered in time. It is better to reject it: once it is sent, its timeout has
-   * an unknown outcome.
+   * True if a waiting call would not be answered in time. It is better to reject such a call before it is sent, because
+   * a call that times out after it was sent has an unknown outcome.
    */
   rejectsLate(call: Call, nowMs: number): boolean {
     const margin = this.#overload.covers(call.timeoutMs, nowMs) ? 2 : 1;

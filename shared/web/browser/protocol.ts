@@ -92,7 +92,10 @@ export interface Welcome {
   readonly hasFollowOptions?: true;
   /** Set if arguments may contain a Date. A server of version 0.3 lacks this field, and would close the connection. */
   readonly takesDates?: true;
-  /** Set if the server accepts `ping`. A server of version 0.3 lacks this field, and would close the connection. */
+  /**
+   * Set if the server accepts `ping`. A server of version 0.3 lacks this field, and would close the connection if it
+   * got a `ping`.
+   */
   readonly takesPings?: true;
 }
 

@@ -186,8 +186,8 @@ class Feed implements FollowPosition {
     try {
       await this.#read();
     } catch (error) {
-      // The error may concern only the caller whose name was used, so give the readers a retryable error instead. Each
-      // reader gets its own error when it asks again.
+      // The shared read runs in the name of one reader's user, and the error may concern only that user. So give the
+      // readers a retryable error instead. Each reader gets its own error when it asks again.
       failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
     }
     stats.upstreams -= 1;
@@ -218,7 +218,8 @@ class Feed implements FollowPosition {
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
       const tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!this.#adopt(tail)) return;
-      // A reader that has lost its permission must learn that even if there is no new row.
+      // If the state has changed since a reader was authorized, read a page even without a new row. A reader that has
+      // lost its permission must learn that.
       let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
       for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
     }
@@ -240,8 +241,9 @@ class Feed implements FollowPosition {
   }
 
   /**
-   * Reads the next page for a group of readers, and removes the readers that the host refuses from the feed. Resolves
-   * to undefined if the host refuses the whole read.
+   * Reads the next page for a group of readers. Readers that the host refuses are removed from the feed. Resolves to
+   * undefined if the host refuses the whole read. With `isNamed`, the request lists the readers' users, so that the
+   * host authorizes each of them.
    */
   async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
     const caller = group[0]?.caller ?? "";
