@@ -1,8 +1,8 @@
 /**
  * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader that receives
- * no reports repairs nothing. Neither does a leader whose link keeps failing, because it restarts every host's timeout.
- * But Raft would let either lead forever. If no master receives reports, the leadership rotates slowly, which costs
- * nothing because no master could act.
+ * no reports repairs nothing. Neither does a leader whose link keeps failing, because each failure restarts the timeout
+ * after which a host counts as down. But Raft would let either leader lead forever. If no master receives reports, the
+ * leadership rotates slowly, which costs nothing because no master could act.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

@@ -101,7 +101,7 @@ export class Ingest {
   #isBehind = false;
   /**
    * The last time at which a host of an older version sent a delta (a partial report) before this master had its full
-   * report.
+   * report. Such a host limits the feature level; see `levelOfUnreportedHosts`.
    */
   #olderUnreportedMs = Number.NEGATIVE_INFINITY;
 

@@ -30,7 +30,10 @@ export class LeadershipProof {
   readonly #options: LeadershipProofOptions;
   #timer: TimerHandle | undefined;
   #taken: Fence | undefined;
-  /** The detector's count of gaps (stalls) at the last confirmation of the leadership. */
+  /**
+   * How many stalls ("gaps") the failure detector had counted at the last confirmation of the leadership. If its count
+   * differs now, the leadership must be confirmed again before this master acts.
+   */
   #provenGaps = -1;
   #proving = false;
 

@@ -10,7 +10,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { decodeHostResult, hostIdOfDelta, hostIdOfReport } from "../../shared/wire/index.js";
 
 export interface UnverifiedSender {
-  /** "host" and its id, or "master" and its replica id, as the message claims. */
+  /** The sender that the message claims to come from: `host <host id>` or `master <replica id>`. */
   readonly sender: string;
   readonly reason: string;
 }

@@ -107,8 +107,8 @@ function newcomer(place: MasterStartConfig, known: KnownMasters): MasterStart {
 }
 
 /**
- * True if the membership is still the one that was created from `initial`. In that case the other masters know whether
- * this master has ever run, so it may start as an initial member on an empty directory.
+ * True if the membership is still the one that was created from `initial`. In that case this master may start as an
+ * initial member on an empty directory. That is safe because the other masters would know if it had run before.
  */
 function isFirstMembership({ lineage, configChangeIndex, members }: KnownMasters, initial: readonly MasterMember[]) {
   if (lineage !== 0 || configChangeIndex > initial.length || members.length !== initial.length) return false;

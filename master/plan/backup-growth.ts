@@ -11,7 +11,9 @@ import type { PlanView } from "./types.js";
 
 /** A conservative estimate of the speed of a backup while the hosts also serve calls. */
 const BACKUP_BYTES_PER_SECOND = 25_000_000;
-/** Each change copies its leaf page in the B-tree, and some of the pages above it. */
+/**
+ * The estimated file growth per change: each change copies its leaf page in the B-tree, and some of the pages above it.
+ */
 const CHANGE_BYTES = 8 * 1_024;
 
 /** Returns the expected growth of each host's files, in bytes. */

@@ -26,8 +26,8 @@ const ANY_HOST = FIRST_LEVEL_REQUIRING_HOSTS - 1;
 const NAMED_MAX = 5;
 
 /**
- * The highest level that the hosts allow. It stays low until the first host reports, so that hosts of an older version
- * can still join new masters.
+ * The highest feature level that the hosts allow. Until the first host reports, it stays below the levels that need the
+ * support of the hosts, so that hosts of an older version can still join new masters.
  */
 export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
   let lowest: number | undefined;

@@ -84,8 +84,8 @@ export interface ProgressRecord {
    */
   readonly isMeasured: boolean;
   /**
-   * The best position so far (most snapshot bytes sent, fewest entries behind), and when it last improved. Sending the
-   * same snapshot again does not improve it.
+   * The best position so far: `furthestBytes` is the most snapshot bytes sent, and `smallestGap` the fewest entries
+   * behind. `gainedMs` is when that position last improved. Sending the same snapshot again does not improve it.
    */
   readonly furthestBytes: number;
   readonly smallestGap: number;

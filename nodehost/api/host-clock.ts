@@ -58,7 +58,10 @@ export class HostClock {
   #offsetMs: number;
   readonly #settlesMs: number;
   readonly #fallback: ClockFallbackSources | undefined;
-  /** True if the shards may use this host's time as it is. */
+  /**
+   * True if the shards may use this host's time as it is: the host has learned the time from the masters, or expects
+   * none from them. Until then, a shard may derive a time from its voters' clocks.
+   */
   #isTrusted: boolean;
 
   /** `fallback` is undefined for a host without masters. */

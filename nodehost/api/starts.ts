@@ -168,7 +168,10 @@ interface Again {
   readonly logger: Logger;
   /** Called after the first start, and after each restart. */
   readonly onStarted: ((replica: Replica) => void) | undefined;
-  /** Applied index at which the state machine last found the disk full, and the number of retries there. */
+  /**
+   * `stuckAt` is the applied index at which the state machine last found the disk full. `times` counts the retries at
+   * that index, and determines the backoff.
+   */
   readonly stuckAt: Index;
   readonly times: number;
 }

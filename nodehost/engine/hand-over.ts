@@ -133,7 +133,8 @@ function targetOf(status: RaftStatus, { cause, tried, commit }: Attempts): Repli
     const peers = status.peers.filter(({ replicaId }) => cause.successors.includes(replicaId));
     return bestTransferTarget({ ...status, peers }, { tried });
   }
-  // Transfer only if the other members can commit without this replica. Otherwise the next leader would accept
-  // proposals that time out with an unknown outcome, whereas this leader refuses them with a reason.
+  // This host's disk is full, so transfer only if the other members can commit without this replica. Otherwise the next
+  // leader would accept proposals that time out with an unknown outcome, whereas this leader refuses them with a
+  // reason.
   return hasQuorumOfPeers(status, commit) ? bestTransferTarget(status, { tried }) : undefined;
 }

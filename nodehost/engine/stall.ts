@@ -9,8 +9,8 @@ import type { TimeMs } from "../../shared/types/ids.js";
 const STALL_TICKS = 2;
 /**
  * However much time passes between two runs of the host's tick timer, at most this many ticks count towards election
- * timeouts. A host handles all messages that have arrived in each event loop iteration, so an election timeout always
- * covers a few iterations, however long each iteration takes.
+ * timeouts. So an election timeout always covers a few event loop iterations, however long each one takes. In each
+ * iteration the host handles all messages that have arrived, so it sees waiting heartbeats before it times out.
  */
 const ROUND_TICKS = 2;
 

@@ -52,7 +52,10 @@ export interface ServicesContext {
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerConnectivityCheck;
   readonly takeDeployment: Parts["takeDeployment"];
-  /** Resolves when the peers have answered about the restarted replicas, or could not be asked. */
+  /**
+   * Resolves when the identity checks of the restarted replicas have ended: the peers have said whether they know those
+   * replicas on another data directory, or could not be asked.
+   */
   readonly asked: () => Promise<void>;
 }
 
@@ -184,9 +187,9 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
 }
 
 /**
- * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently. So that happens
- * only if the directory is outdated or copied, or if this host was removed. A removed host continues as long as a
- * replica runs here, because that replica's shard may need it.
+ * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently, so it is done
+ * only if the directory is outdated or copied, or if this host was removed. Even a removed host keeps running as long
+ * as it has a replica, because that replica's shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {

@@ -13,7 +13,10 @@ const META_BYTES = 256;
  * The size from which a value counts as large. For a smaller value, the B-tree search costs about as much as it saves.
  */
 const LARGE_BYTES = 16 * 1024;
-/** After a large value has been read, the search for large values stays on for this many further reads. */
+/**
+ * After a large value has been read, this many further reads are expected to find a large value too, and so use the
+ * B-tree search.
+ */
 const READS_AFTER_LARGE = 64;
 
 /** Predicts from the previous values of a file whether the next one is large. */

@@ -30,7 +30,10 @@ const OPENED = channel("drumline:disk-store-opened");
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
   readonly directory: string;
-  /** The result of the rewrite. Undefined unless the file consisted mostly of free pages. */
+  /**
+   * The result of rewriting the file to drop its free pages (rewrite.ts). Undefined unless the file consisted mostly of
+   * free pages when it was opened.
+   */
   readonly rewrite?: LmdbRewrite | undefined;
   /** File name for error messages. */
   readonly file: string;

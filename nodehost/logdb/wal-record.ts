@@ -230,7 +230,7 @@ export function writeCheckpointRow(frame: FrameBuilder, row: CheckpointRow): voi
   frame.raw(damage);
 }
 
-/** Throws MalformedError. */
+/** Decodes one row of a checkpoint. Throws MalformedError. */
 export function readCheckpointRow(bytes: Uint8Array, offset: number, length: number): CheckpointRow {
   const r = new ByteReader(bytes, offset, offset + length);
   const flags = r.u32();

@@ -209,8 +209,9 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   if (m.type === MessageType.PreVoteResp && m.granted) return true;
   const isLate = isCampaign(s) && (m.type === MessageType.PreVoteResp || m.type === MessageType.VoteResp);
   becomeFollower(s, m.term, 0);
-  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. Do not rely on the
-  // successor's vote request for that: it can arrive after the refusal, and a non-voting member gets none at all.
+  // ProposeRefused with a higher term comes from a former leader, so expect a new leader soon. This replica cannot
+  // count on learning that from the successor's vote request: the request can arrive after the refusal, and a
+  // non-voting member gets none at all.
   if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
   // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
   if (isLate && s.config.preVote) scheduleCampaignRetry(s);

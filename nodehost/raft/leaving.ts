@@ -1,7 +1,7 @@
 /**
- * A leader whose own removal is in its log accepts no proposals until the removal is applied. A voter that helped to
- * commit the removal then has the whole log, and can take over immediately when it gets TimeoutNow. Otherwise the shard
- * would have no leader until an election timeout expires.
+ * A leader whose own removal is in its log accepts no proposals until the removal is applied. The removal therefore
+ * stays the last entry, so a voter that helped to commit it has the whole log, and can take over immediately when it
+ * gets TimeoutNow. Otherwise the shard would have no leader until an election timeout expires.
  */
 import { type EntryBlock, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";

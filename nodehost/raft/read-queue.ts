@@ -14,12 +14,16 @@ export interface ReadRequest {
 
 /** A batch of read requests that one heartbeat round confirms, with the commit index at which they may read. */
 export interface ReadRound {
-  /** Number of the heartbeat round. It is unique in this process, and therefore in the term. */
+  /**
+   * Number of the heartbeat round. It is unique in this process, and therefore also within the term, because a term has
+   * only one leader.
+   */
   readonly round: number;
   readonly index: Index;
   readonly requests: readonly ReadRequest[];
 }
 
+/** The pending ReadIndex requests of one replica. */
 export class ReadQueue {
   waiting: readonly ReadRequest[] = EMPTY_LIST;
   rounds: ReadRound[] = [];
@@ -38,7 +42,10 @@ export class ReadQueue {
     return this.rounds.length === 0 ? 0 : this.lastRound;
   }
 
-  /** Removes and returns the leader's requests, waiting or in a round. `forwarded` stays. */
+  /**
+   * Removes and returns the requests that this replica holds as leader, whether they are waiting or in a heartbeat
+   * round. The requests in `forwarded` are not affected.
+   */
   takeAll(): ReadRequest[] {
     const all = this.rounds.flatMap((r) => r.requests).concat(this.waiting);
     this.waiting = EMPTY_LIST;

@@ -1,8 +1,8 @@
 /**
- * Installs a new membership in the directories of stopped hosts. The survivor with the most complete log, the source,
- * becomes the only voter (as in shrink.ts) and adds the other members, which it promotes when they have caught up. If
- * the empty replicas were voters from the start, they could elect one of themselves. The other survivors become empty
- * replicas.
+ * Installs a new membership in the directories of stopped hosts. A survivor is a replica that still has its data. The
+ * survivor with the most complete log, the source, becomes the only voter (as in shrink.ts), and the other survivors
+ * become empty replicas. The source adds the other members, and promotes them when they have caught up. If the empty
+ * replicas were voters from the start, they could elect one of themselves.
  *
  * Each survivor has a token: a string that describes the end of its log (see survivors.ts).
  *
@@ -197,8 +197,8 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
 }
 
 /**
- * Replaces a survivor with an empty replica. The host deletes the old replica's snapshots and state machine directory
- * at its next start.
+ * Returns the log updates that replace a survivor, a replica that still has its data, with an empty replica. The host
+ * deletes the old replica's snapshots and state machine directory at its next start.
  */
 function replacement(old: RecoveredReplica, replicaId: ReplicaId): LogUpdate[] {
   const { shardId } = old;

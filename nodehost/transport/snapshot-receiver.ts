@@ -49,7 +49,10 @@ export class SnapshotReceiver {
   readonly #inbox: SnapshotInbox;
   #state: "header" | "chunks" | "ended" | "over" = "header";
   #receivedBytes = 0;
-  /** True while the sender waits for the offset of the first chunk. */
+  /**
+   * True while the sender waits to be told the offset at which to begin. That offset is above 0 if an interrupted
+   * transfer is resumed.
+   */
   #owesGoOn = false;
   #crcOfAll = 0;
   #timer: TimerHandle | undefined;
@@ -119,7 +122,10 @@ export class SnapshotReceiver {
     this.#watch();
   }
 
-  /** Restarts the timer that breaks the stream if nothing arrives while the handler is reading. */
+  /**
+   * Restarts the timer that aborts the stream if no data arrives. The timer runs only while the receiver is ready for
+   * more data, so a slow `store` does not count as a stall.
+   */
   #watch(): void {
     const { env, limits, link } = this.#options;
     this.#timer?.cancel();

@@ -168,8 +168,8 @@ export class WorkerStateMachineProxy {
 
   /**
    * Applies a prefix of the entries, and resolves to their results. The thread stops after `workerAnswerMs`, or before
-   * an entry that fails. This copies the commands before it returns, because they are views that are valid during the
-   * call only.
+   * an entry that fails. The commands are views that are valid only during the call, so this method copies them before
+   * its first `await`.
    */
   async #updateSome(entries: readonly SmEntry[]): Promise<readonly Result[]> {
     const request = { machine: this.#machine, to: "update", bytes: packEntries(entries) } as const;

@@ -56,8 +56,8 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     hasExited = true;
   };
   child.once("exit", (code, signal) => exited({ code, signal }));
-  // The event "error" counts as an exit only if the process was never spawned, because the event is also emitted for a
-  // message that could not be sent because the process is exiting.
+  // The event "error" is also emitted if a message cannot be sent to an exiting process. So it counts as an exit only
+  // if the process was never spawned.
   child.on("error", () => {
     if (child.pid === undefined) exited({ code: null, signal: null });
   });

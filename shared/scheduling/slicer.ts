@@ -31,8 +31,9 @@ const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.
 /** The shortest time slice, which is also the shortest delay of a timer. */
 const SLICE_MIN_MS = 1;
 /**
- * A time slice may always take this fraction of `silenceMaxMs`, even if the rest of the event loop iteration already
- * uses up that limit. Long computations therefore always make progress.
+ * A time slice may always take this fraction of `silenceMaxMs`, the longest time that the process may go without
+ * sending heartbeats. That holds even if the rest of the event loop iteration already uses up the limit, so long
+ * computations always make progress.
  */
 const GUARANTEED_SHARE = 1 / 32;
 /**

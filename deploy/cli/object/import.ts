@@ -26,7 +26,10 @@ export class ImportFile {
   readonly #progress: ProgressPrinter | undefined;
   /** The line that was read last. */
   #number = 0;
-  /** Numbers of objects that the first pass has checked, and has left out because of their type. */
+  /**
+   * `checked` counts the objects that the first pass has checked, and `leftOut` those that it has left out because of
+   * their type.
+   */
   checked = 0;
   leftOut = 0;
 

@@ -27,7 +27,7 @@ import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 export type RestoredKeyspaceCommand =
   | {
       readonly kind: "createCopy";
-      /** `spec.name` is the name of the new keyspace, or of the shard if a single shard is restored. */
+      /** The first replica of each shard, in the order of the shards' ranges of hash slots. `replicaId` is ignored. */
       readonly spec: ShardSpec;
       /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
       readonly places: readonly ReplicaLocation[];

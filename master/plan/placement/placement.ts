@@ -36,7 +36,10 @@ export interface PlacementRequest {
   readonly avoid: HostId;
   /** If true, hosts that are at their limit of incoming repairs are rejected. */
   readonly limited: boolean;
-  /** For a non-voting member, which wanted member it is to be (non-voter-slots.ts). If undefined, any host will do. */
+  /**
+   * For a non-voting member, the slot that it is to fill: one of the non-voting members that the shard should have,
+   * with the conditions for its host (non-voter-slots.ts). If undefined, any host will do.
+   */
   readonly slot?: NonVoterSlot | undefined;
   /** If true, hosts that are silent or have only just returned are accepted too, unless they are not expected back. */
   readonly acceptsAbsent?: boolean;

@@ -47,6 +47,7 @@ function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Replica
   const hasCaughtUp =
     operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
   if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
-  // A failure is dated by the host's last report before it, so allow for one report interval.
+  // A failure is dated by the host's last report before it, so it can appear up to one report interval earlier than it
+  // happened. Allow for that when comparing it with the start of the transfer.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

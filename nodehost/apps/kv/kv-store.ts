@@ -123,7 +123,7 @@ export class KvView {
   readonly hash: string;
   readonly #number: number;
   readonly #live: ReadonlyMap<string, KvPair>;
-  /** Old forms of pairs that changed since the view was opened; undefined for new keys. */
+  /** The pairs that have changed since the view was opened, as they were then; undefined for keys added since. */
   readonly #kept = new Map<string, KvPair | undefined>();
   #keptPairs = 0;
 
@@ -157,6 +157,7 @@ export class KvView {
     let left = this.count;
     for (const [key, pair] of this.#live) {
       // The iterator also returns keys that were added meanwhile, so stop when all unchanged pairs have been returned.
+      // The remaining pairs have changed, and come from `#kept` below.
       if (left === this.#keptPairs) break;
       if (this.#kept.has(key)) {
         yield undefined;

@@ -51,7 +51,7 @@ export class LogShrinker {
     this.#ports = ports;
   }
 
-  /** The next `check` shrinks a long log, even if the disk has free space. */
+  /** Makes the next `check` shrink a long log, even if the disk has free space. */
   request(): void {
     this.#isRequested = true;
   }

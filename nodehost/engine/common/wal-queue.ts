@@ -124,7 +124,10 @@ class Batch {
     waiting.laterAsked = [...(waiting.laterAsked ?? []), ...later.asked];
   }
 
-  /** Removes and returns the replicas that do not fit into one append. Afterwards only `list` of this batch is valid. */
+  /**
+   * Removes the replicas that do not fit into one append, and returns them as a new batch. The lookup by shard is not
+   * updated, so afterwards this batch's updates may be accessed only through `list`.
+   */
   cut(): Batch {
     const rest = new Batch();
     let bytes = 0;
@@ -299,7 +302,8 @@ export class WalQueue {
     if (this.#inFlight || this.#failure !== undefined) return;
     if (this.#waiting.list.length === 0) {
       this.#diskFull = false;
-      // The window may still count updates that were discarded or refused.
+      // Nothing is queued or in flight, but the admission window may still count updates that were discarded or
+      // refused. Those will never complete, so remove them.
       if (!this.window.isEmpty) this.window.forget(0, this.#position);
       return;
     }

@@ -42,7 +42,8 @@ export class AsyncLogReader implements LogReader {
     if (kept !== undefined) {
       this.#kept.delete(first);
       const within = kept.filter((b) => b.first <= last).map((b) => (b.last <= last ? b : b.clip(b.first, last)));
-      // The log may have been rewritten since. Index and term identify an entry, so comparing the terms is enough.
+      // The log may have been rewritten since these blocks were read. Index and term identify an entry, so comparing
+      // the terms is enough.
       const same = within.every((b) => this.#logDb.term(this.#key, b.last) === b.term);
       if (same && within.length > 0) return within;
     }

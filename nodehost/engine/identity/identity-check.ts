@@ -1,8 +1,8 @@
 /**
  * Asks the other members whether they knew a starting replica on another data directory (IdentityQuery, see
- * peer-data-dirs.ts). If the replica may have voted on a directory that is lost or newer, it must not vote, campaign or
- * acknowledge anything before they have answered. The answer "known" stops the replica with DL_ERR_DATA_LOST whenever
- * it arrives.
+ * peer-data-dirs.ts). The replica may have voted before, on a directory that is lost, or that is newer than the current
+ * one. If that is possible, it must not vote, campaign or acknowledge anything before the others have answered. The
+ * answer "known" stops the replica with DL_ERR_DATA_LOST whenever it arrives.
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
@@ -53,7 +53,7 @@ export type IdentityCheckKind = "unproven" | "again" | "free";
 
 interface Introduction {
   readonly replica: IdentityCheckedReplica;
-  /** Why the replica must wait. "free": it already takes part. */
+  /** The kind of start, which says why the replica must wait. With "free", it already takes part in Raft. */
   kind: IdentityCheckKind;
   readonly nonce: number;
   readonly sinceMs: TimeMs;

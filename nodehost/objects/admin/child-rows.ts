@@ -51,8 +51,8 @@ export class ChildRowFilter {
   }
 
   /**
-   * True if the child gets this object (state/stored-object.ts). `r` is positioned at the object within `bytes`, and
-   * the object ends at the offset `end`.
+   * True if the child gets this encoded object (see state/stored-object.ts for the format). `r` is positioned at the
+   * object within `bytes`, and the object ends at the offset `end`.
    */
   keepsObject(r: ValueReader, bytes: Uint8Array, end: number): boolean {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());

@@ -12,7 +12,10 @@ import { isMessage, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
-/** The most rounds of `dropRenumbered`. New tasks may keep failing, and the request must end. */
+/**
+ * The maximum number of rounds in `dropRenumbered`. Without a limit, tasks that keep failing could keep the request
+ * from ever ending.
+ */
 const ROUNDS_MAX = 20;
 
 /** Runs one page of an operator's request to retry or drop tasks, or to remove objects. */

@@ -67,8 +67,9 @@ export class EffectQueue {
       this.#queueOf(task).added.push(task);
       this.#dueCount += 1;
     }
-    // A Map's iterator also visits entries that are deleted and set again. So each iterator cycles through its objects
-    // until none of them can start another effect.
+    // An object that is served below is deleted from its map and set again, which moves it to the end. A Map's iterator
+    // visits such an entry again. So each iterator cycles through its objects until none of them can start another
+    // effect.
     let round = Array.from(this.#due, ([effect, queues]) => ({ effect, queues, unvisited: queues.values() }));
     while (round.length > 0) {
       round = round.filter(({ effect, queues, unvisited }) => {

@@ -25,7 +25,10 @@ const SUSTAINED = { hangUps: 5, ms: 1_000 };
  * observed while it applies: calls then end before their callers would disconnect.
  */
 const LEARNED_MS = 60_000;
-/** The learned timeout is this share of the callers' wait, so that a late rejection still reaches its caller. */
+/**
+ * The inferred timeout is this share of the time that callers wait before they disconnect. It is below 1, so that a
+ * late rejection still reaches its caller.
+ */
 const WAIT_SHARE = 0.9;
 /**
  * The lower bound of an inferred timeout. A shorter one would fail the calls of patient callers on an ordinary slow

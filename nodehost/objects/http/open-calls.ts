@@ -12,8 +12,8 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { objectIdOf } from "../state/task-store.js";
 
 /**
- * The ordinary limit of HTTP calls in progress on a host, without the two reserves of the same size for objects and
- * shards that have few open calls.
+ * The ordinary limit of HTTP calls in progress on a host. On top of it come two reserves of the same size, which are
+ * only for objects and shards that have few open calls.
  */
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */

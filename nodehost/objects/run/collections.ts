@@ -54,7 +54,10 @@ export function collectionsOf(definition: ObjectDefinition, owner: CollectionRun
 class OpenCollection implements Collection {
   readonly #name: string;
   readonly #owner: CollectionRunContext;
-  /** The collection's last key before this run. Set only if `warnings` checks for rows that `follow` would miss. */
+  /**
+   * The collection's last key before the current command or query began. Set only if `warnings` checks for rows that
+   * are inserted below that key, which `follow` would miss.
+   */
   readonly #last: number | undefined;
 
   constructor(name: string, owner: CollectionRunContext) {

@@ -79,7 +79,8 @@ export class CrashMarker {
     try {
       writeSync(this.fd, this.#bytes, 0, MARKER_BYTES, 0);
     } catch {
-      // A full disk must not stop tasks. Without the marker, another host reports a task that crashes its process.
+      // A full disk must not stop tasks. If a task then crashes this process without a marker, it also crashes the next
+      // host that runs it, and that host reports it.
     }
   }
 }

@@ -24,9 +24,9 @@ export const SWEEP_MS = 10_000;
 /** Memory of a stored answer besides its value. */
 const ANSWER_BYTES = 200;
 /**
- * A client's first call is treated as having an idempotency key if its deadline (`latestMs`) is further ahead than
- * this. The value lies between the two kinds of deadline: clients that confirm their answers choose at most 270 s, and
- * an Idempotency-Key needs 300 s.
+ * Tells calls with an idempotency key from other calls, by their deadline (`latestMs`). A client's first call is
+ * treated as having a key if its deadline is further ahead than this. The value lies between the two kinds of deadline:
+ * clients that confirm their answers choose at most 270 s, and an Idempotency-Key needs 300 s.
  */
 const KEYED_MS = 285_000;
 /** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
@@ -84,7 +84,10 @@ class Account {
 /** A copy of one client's stored answers, for a snapshot. */
 export interface ClientView extends Omit<Client, "answers" | "bytes"> {
   readonly name: string;
-  /** The caller to which the answers belong. Undefined for answers of feature level 2, which every caller can find. */
+  /**
+   * The caller to which the answers belong. Undefined for answers that were stored at feature level 2: those are not
+   * bound to a caller, so every caller can find them.
+   */
   readonly caller: string | undefined;
   readonly answers: readonly AnsweredCall[];
 }
@@ -322,7 +325,10 @@ export function readSoleCalledKey(r: ValueReader): string | undefined {
 
 const CLIENT_CHARS_MAX = 64;
 
-/** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
+/**
+ * Returns the stored answer of a call, or the error that says why the call must not run. Returns undefined if the call
+ * has not run yet and may still run.
+ */
 export function storedResult(
   answers: Pick<Answers, "find">,
   { id, binding }: { readonly id: CallId; readonly binding: AnswerBinding },

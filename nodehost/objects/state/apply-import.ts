@@ -158,7 +158,8 @@ function update(
   for (const label of data.timers.labelsOf(incarnation))
     if (!changes.has(label)) data.timers.delete(incarnation, label);
   for (const task of due.sort((a, b) => a.id - b.id)) {
-    // The change log has just recorded that the object lost all its timers, so record the kept timers again.
+    // The `write` above was recorded in the change log as removing all of the object's timers, so record the kept
+    // timers again.
     if (unchanged.has(task)) changeLog?.addTask(task);
     else tasks.remove(task.id);
   }

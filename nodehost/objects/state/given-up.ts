@@ -35,6 +35,7 @@ export interface GivenUpEffect extends Message, FinalFailure {
 /** An effect task, or the task that delivers its result. The latter has no attempt count. */
 type Unfinished = Message & Pick<GivenUpEffect, "id" | "label"> & { readonly attempts?: number };
 
+/** A shard's replicated list of the effects that never run again, which is kept for operators to inspect. */
 export class GivenUpEffects {
   /** The effects by task id, oldest first. */
   readonly #all = new Map<number, GivenUpEffect>();
@@ -110,9 +111,9 @@ export class GivenUpEffects {
   }
 
   /**
-   * Removes the oldest effect of the heaviest group, so that a flood of effects with one name evicts no others. If
-   * groups weigh the same, the oldest effect is removed. The order of the groups must not decide, because it differs on
-   * a replica that has restored a snapshot.
+   * Removes the oldest effect of the heaviest group (effects are grouped by object type and effect name), so that a
+   * flood of effects with one name evicts no others. If several groups are equally heavy, the oldest of their effects
+   * is removed. The order of the groups must not decide, because it differs on a replica that has restored a snapshot.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };
@@ -148,6 +149,7 @@ export function writeGivenUp(w: ValueWriter, effect: GivenUpEffect): ValueWriter
   return writeFinalFailure(w, effect);
 }
 
+/** Builds the log entry that removes these effects from the list of effects that were given up. */
 export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Array {
   const w = beginEntry(EntryKind.Forget).varint(effects.length);
   for (const { id } of effects) w.varint(id);
@@ -155,7 +157,8 @@ export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Arra
 }
 
 /**
- * Builds the entry for an import's outcomes. The effects of the objects that they replace are given up with `failure`.
+ * Builds the log entry for an import's outcomes. The outcomes replace existing objects, whose effects are given up with
+ * `failure`: they never run again.
  */
 export function replaceEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
   return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();

@@ -54,6 +54,7 @@ export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp
 export type Section = (typeof SECTIONS)[number];
 /** Stands in the head for a section whose number of frames is not known yet. An empty frame ends such a section. */
 export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
+/** A frame of length 0. It ends a section whose number of frames is `UNKNOWN_FRAME_COUNT`. */
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);
 
 /** The header of a snapshot: the counters and other small fields of a shard's state. */

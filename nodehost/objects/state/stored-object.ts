@@ -35,7 +35,10 @@ type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">
 export class StoredObject {
   readonly type: string;
   readonly key: string;
-  /** The state, or its encoding with one character per byte until `state` is first read. */
+  /**
+   * The decoded state. Until `state` is first read, it may instead be the encoded state, as a string with one character
+   * per byte.
+   */
   content: StateContainer | string;
   readonly revision: number;
   /** Version of the definition that wrote the state. */
@@ -176,8 +179,8 @@ export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: n
 }
 
 /**
- * Reads `buffer` and `byteOffset` once per chunk. Reading `buffer` is a call into the V8 runtime, and `subarray` would
- * make that call for every object.
+ * Caches `buffer` and `byteOffset` of a chunk, so that views of its objects can be created without `subarray`. Reading
+ * `buffer` is a call into the V8 runtime, and `subarray` would make that call for every object.
  */
 function openChunk(bytes: Uint8Array): Chunk {
   return { bytes, r: new ValueReader(bytes), buffer: bytes.buffer, byteOffset: bytes.byteOffset };
@@ -227,7 +230,8 @@ export function createObjectCodec(): ObjectCodec<StoredObject> {
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
     leastHeapOf: ({ content }) => (typeof content === "string" ? STORED_BYTES + skipStateRoot(readerOf(content)) : 0),
-    // Reading `state` here decodes it. Otherwise its first use would make it larger than the cache has counted.
+    // Destructuring `state` decodes it, which is intended. Otherwise the state would be decoded on its first use, and
+    // the object would become larger than the cache has counted.
     memoryOf({ key, state, refs }) {
       const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
       return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };

@@ -20,6 +20,7 @@ const RECOUNT = "census";
 /** Limits the objects that one entry counts. All replicas must apply an entry alike, so these must never change. */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
+/** A shard's replicated counts of its objects, by type and by the version that last wrote them. */
 export class VersionCounts {
   readonly #objects: Table<StoredObject>;
   readonly #rows: Table<string>;

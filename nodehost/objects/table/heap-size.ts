@@ -24,7 +24,10 @@ const BOX = 12;
 const ARRAY = 32;
 /** An array that grows reserves half its length again, plus this many elements. */
 const SPARE_ELEMENTS = 16;
-/** An object has space for `INLINE_FIELDS` fields. With more than `FAST_FIELDS`, it becomes a hash table. */
+/**
+ * The base size of an object in bytes, which includes space for `INLINE_FIELDS` fields. With more than `FAST_FIELDS`
+ * fields, the object becomes a hash table.
+ */
 const OBJECT = 56;
 const INLINE_FIELDS = 4;
 const FAST_FIELDS = 19;
@@ -49,7 +52,7 @@ const KNOWN_NAMES_MAX = 4_096;
 const KNOWN_NAME_CHARS_MAX = 64;
 const TWO_BYTES = /[\u0100-\uffff]/;
 
-/** Accumulates everything except the heap bytes while values are measured. */
+/** The running totals of one measurement. The heap bytes are not among them: the measuring functions return those. */
 interface Tally {
   readonly names: Set<string>;
   gapBytes: number;

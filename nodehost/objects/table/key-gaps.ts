@@ -26,8 +26,9 @@ export class KeyGaps {
 
   /** The keys of the range that are not hidden, without those in gaps. */
   *scan(source: KeySource, range: KeyRange): Generator<string> {
-    // If the range starts with hidden keys, extend their gap back to the range's bound. The next scan can then skip the
-    // gap before it reads anything.
+    // A gap is a remembered run of hidden (deleted) keys. If the range starts with hidden keys, extend their gap back
+    // to the bound at which the scan starts. The next scan from that bound can then skip the gap before it reads
+    // anything.
     const bound = range.reverse === true ? range.to : (range.from ?? "");
     let start = bound === undefined ? undefined : (this.#touching(bound) ?? { from: bound, to: bound });
     let run: Gap | undefined;

@@ -85,7 +85,8 @@ function writeUnits(text: string, bytes: Buffer, start: number): number {
 function readUnits(bytes: Buffer, start: number, end: number): string {
   const short = end - start <= SHORT_BYTES ? asciiOf(bytes, start, end) : undefined;
   const text = short ?? bytes.toString("utf8", start, end);
-  // The bytes are valid UTF-8 unless they encode surrogate halves, which need the slower decoding below.
+  // The bytes are valid UTF-8 unless they encode surrogate halves. `toString` turns those into U+FFFD, so a string with
+  // that character needs the slower decoding below.
   if (!text.includes("\ufffd")) return text;
   const units: number[] = [];
   for (const byte of bytes.subarray(start, end)) {

@@ -137,7 +137,10 @@ export class RaftLog {
     return undefined;
   }
 
-  /** Largest index ≤ `index` in memory (or just before it) with a term ≤ `term`; undefined if there is none. */
+  /**
+   * Returns the largest index ≤ `index` whose term is ≤ `term`, or undefined if there is none. Only the entries in
+   * memory and the one just before them are searched.
+   */
   findTermAtMost(index: Index, term: Term): Index | undefined {
     const from = Math.min(index, this.#last);
     const memoryFirst = this.memoryFirst;

@@ -203,7 +203,7 @@ export class Administration {
   ): Promise<AmendedCounts> {
     const { type, key, name, ...otherFields } = selection;
     const { dryRun = false, waiting: _, ...otherOptions } = options;
-    // With a misspelled field, the request would discard more than was meant.
+    // Reject unknown fields. If a misspelled filter were ignored, the request would discard more than was meant.
     const [field] = Object.keys({ ...otherFields, ...otherOptions });
     if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };

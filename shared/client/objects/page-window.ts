@@ -98,7 +98,9 @@ const STRIDE = 0.95;
 export class RowPagePrefetcher<Page extends RowPage> {
   readonly #window = new PageWindow();
   #ahead: { readonly after: number; readonly page: Promise<Page | undefined>; end(pages: number): void }[] = [];
-  /** The numbers of keys that the latest full pages have covered. */
+  /**
+   * How wide a range of keys each of the latest full pages has covered. It is used to guess where the next pages begin.
+   */
   #spans: number[] = [];
 
   /**

@@ -140,7 +140,10 @@ interface Gathered extends Target {
 /** The collections of one imported object, with their rows. */
 export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
-  /** The collections that have rows, or for which the record states how many rows come in separate records. */
+  /**
+   * The names of the collections that have rows in the import, or whose number of rows in separate records is stated in
+   * the object's record.
+   */
   readonly covered: readonly string[];
   /** The checksum of all rows. It does not depend on their order, or on how they were divided into records. */
   readonly checksum: number;
@@ -171,8 +174,8 @@ export class RowImport {
   #heldBytes = 0;
   /**
    * Limits the size of one request that stages rows (sends them ahead of their object). All pages of the window go into
-   * one request. Concurrent requests could overtake each other, and a shard ignores a part that overtakes an earlier
-   * part.
+   * one request, instead of several concurrent ones. Concurrent requests could overtake each other, and a shard ignores
+   * a part that overtakes an earlier part.
    */
   readonly #window = new PageWindow(PART_PAGES_MAX, 3);
   readonly #acceptances = new Map<string, Acceptance>();
@@ -334,9 +337,9 @@ export class RowImport {
     for (const { rows, bytes } of partsOf(this.#take(gathered), this.#window)) {
       gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
       const { id, parts: part } = gathered.staged;
-      // `isRetired` makes the shard accept even a collection that the definition lacks, because that is decided later,
-      // with the object's record. Hosts ignore `key`, but after a split the client uses it to find the shard that needs
-      // the rows (import-route.ts).
+      // `isRetired` makes the shard accept the rows even if the definition lacks their collection. Whether such a
+      // collection is allowed is decided later, with the object's record. Hosts ignore `key`, but after a split the
+      // client uses it to find the shard that needs the rows (import-route.ts).
       const staged = { type, key, collection, id, part, rows, isRetired: true as const };
       // Count only whole pages, because a small request says nothing about the bandwidth.
       await this.#window.carry(Math.floor(bytes / EXPORT_PAGE_LIMITS.bytes), this.#operate(shardId, "stage", staged));
@@ -362,8 +365,9 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
 }
 
 /**
- * Divides rows into the parts in which they are sent ahead to the shard. A part may exceed the window by a page, so
- * that the rows which have just filled the window leave no small remainder.
+ * Divides rows into the parts in which they are sent to the shard ahead of their object. Rows are sent once they fill
+ * the window (`window.size` pages), so they usually exceed it slightly. A part may therefore be one page larger than
+ * the window, which avoids an extra request for that small remainder.
  */
 function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
   let start = 0;

@@ -91,8 +91,9 @@ export class BrowserClient {
   readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
   /**
-   * The id of the last call that was made before `reconnect`. Later calls belong to the next login. The value is
-   * Infinity again once the new connection is open.
+   * The id of the last call that was made before `reconnect`. If the new connection belongs to another user, the calls
+   * up to this id fail, while later calls belong to the new login. The value is Infinity again once the new connection
+   * is open.
    */
   #lastIdOfLogin = Infinity;
   /** @internal */

@@ -21,7 +21,10 @@ const AUTHENTICATE_MS = 10_000;
 const NAME_CHARS_MAX = 256;
 const SHOWN_CHARS_MAX = 200;
 
-/** The name of the user, or the counter of `PageStats.refused` that says why there is no name. */
+/**
+ * The result of authenticating a connection: the name of the user, or else the reason for the refusal, as the name of a
+ * counter in `PageStats.refused`.
+ */
 type Verdict = { readonly caller: string } | "login" | "authenticate";
 
 /** Accepts the WebSockets of browser clients after checking origin and login, and rechecks the logins at intervals. */

@@ -147,7 +147,8 @@ export class Connection {
 
   /** Writes a frame immediately, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
-    // The socket's buffer is checked only without a `Sender`, because a `Sender` keeps that buffer small.
+    // Without a `Sender`, unread frames pile up in the socket's buffer, so its size is checked against the limit. With
+    // a `Sender` there is no need, because it keeps that buffer small.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
@@ -291,7 +292,8 @@ export class Connection {
     this.#lastRepeat = this.#lastRepeat.then(async () => {
       await this.#sender?.untilAnswersWithin(this.#context.settings.limits.unreadBytes);
       const reply = await this.#call(request, endMs);
-      // The first attempt has run, so a failure of the repeat must not say "rejected".
+      // The first attempt has already run, so a failure of the repeat must not have the outcome "rejected", which would
+      // claim that the call had no effect.
       this.#answer(reply?.kind === "failure" ? { ...reply, outcome: "unknown", timeMs: undefined } : reply, false);
     });
     return this.#lastRepeat;
