@@ -26,8 +26,8 @@ const FORGET_MS = 60_000;
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
 /**
- * Clock jumps up to this size are followed immediately. A delayed report looks like such a jump. The ids of calls
- * depend on the time, but tolerate a jump of this size.
+ * Clock jumps up to this size are followed immediately. A report that arrives late looks like such a jump, because its
+ * clock reading is old. The ids of calls depend on the time, but tolerate a jump of this size.
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
@@ -149,8 +149,9 @@ export class DeploymentClock {
     if (!Number.isFinite(offsetMs)) return;
     const isOutvoted = this.#machines < CLOCKS_MIN && range.machines > this.#machines;
     this.#machines = Math.max(this.#machines, range.machines);
-    // If the hosts' clocks still agree with the time that they received, the clocks have not jumped. Instead this
-    // master's monotonic clock has stopped for a while, as on a suspended machine.
+    // The time seems to have jumped, but the fault may be this master's. If the hosts' clocks still agree with the time
+    // that they received from the masters, the clocks have not jumped. Instead this master's monotonic clock has
+    // stopped for a while, as on a suspended machine.
     const isOwnStep =
       agreedMs !== undefined && !isSmall(agreedMs - offsetMs) && isSmall(within(range, agreedMs) - agreedMs);
     const machinesMs = within(range, isOwnStep ? agreedMs : offsetMs);

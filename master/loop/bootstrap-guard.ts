@@ -44,8 +44,8 @@ const ANSWER_MS = 1_000;
 const ROLL_CALL = new Uint8Array(0);
 
 /**
- * Keeps these masters from acting while there are signs that the deployment has another set of masters, or while a
- * rebuilt shard 0 is unconfirmed.
+ * Keeps these masters from acting while there are signs that the deployment has another set of masters, or while shard
+ * 0 has been rebuilt (`drumline master recover`) and no operator has confirmed its state.
  */
 export class BootstrapGuard {
   readonly #options: BootstrapGuardOptions;

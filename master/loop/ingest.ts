@@ -66,7 +66,7 @@ export interface IngestOptions {
   /** Called when an accepted report has changed the report store. */
   readonly onReport: () => void;
   readonly apiAddresses: () => readonly string[];
-  /** Called for an accepted report whose signature is missing or not valid. */
+  /** Called for a report or delta that is processed although its signature is missing or not valid. */
   readonly onUnverified: (hostId: HostId, reason: string) => void;
   /** Number of shard members that this host has or will have, according to shard 0. */
   readonly membersOn: (hostId: HostId) => number;
@@ -185,7 +185,7 @@ export class Ingest {
 
   /**
    * Processes the queued reports. Yields even before the first step, because hundreds of reports may arrive in one
-   * iteration of the event loop.
+   * iteration of the event loop. Otherwise each would be processed on arrival, outside of the time slices.
    */
   *#readAll(): SteppedComputation<void> {
     while (this.#waiting.length > 0) {
@@ -280,8 +280,8 @@ export class Ingest {
 
   /**
    * Returns the error to send to a host in reply to its report, if any. A host that learns of its removal never uses
-   * its directory again. But its replicas still count in their shards' quorums, so it is told only when no shard needs
-   * it anymore.
+   * its directory again. But a removed host's replicas may still count in their shards' quorums, so the host is told of
+   * its removal only when no shard needs it anymore.
    */
   #refusalOf(hostId: HostId, verdict: ReportVerdict): ReportReply["refusal"] {
     const { detector, reports, membersOn } = this.#options;

@@ -89,7 +89,7 @@ function* knownHosts({ db, reports }: FeatureLevelView): Generator<HostId> {
   for (const { hostId } of reports.all()) if (!db.hosts.has(hostId)) yield hostId;
 }
 
-/** The highest level that this host allows; undefined if it does not count. */
+/** The highest feature level that this host allows; undefined if the host places no limit on the level. */
 function allowedBy({ db, detector, reports }: FeatureLevelView, hostId: HostId): number | undefined {
   const seen = detector.hosts.get(hostId);
   const record = db.hosts.get(hostId);

@@ -75,9 +75,9 @@ export interface HousekeepingRequest {
 }
 
 /**
- * Builds a request to a host that is not part of an operation. No operation counts its attempts, so the attempt number
- * is derived from the elapsed time and put into the request id. A new attempt begins every `retryMs` × 8, and each time
- * the host starts.
+ * Builds a request to a host, for work that is not part of an operation. An operation would count the attempts. Here
+ * the attempt number is derived from the elapsed time instead, and put into the request id. A new attempt begins every
+ * `retryMs` × 8, and each time the host starts.
  */
 export function buildRetriedRequest(
   { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,

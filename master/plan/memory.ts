@@ -6,7 +6,8 @@
  * cluster, host, shard or member) finds the condition again. A pass that skips a shard does not reset the shard's
  * timers. A cooldown records when something last happened, and expires by itself.
  *
- * Invariant: a pass never changes the memory that it was given, so views and forecasts can run the same rules.
+ * Invariant: a pass never changes the memory that it was given. So views and forecasts can run the same rules without
+ * affecting the real plan.
  */
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { ResourceName } from "./placement/resources.js";

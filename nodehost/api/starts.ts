@@ -45,7 +45,10 @@ export interface ReplicaStart extends Omit<StartSpec, "config"> {
   readonly whileLeader?: WhileLeader | undefined;
 }
 
-/** Creates the state machine of a replica. `app` is "" if it was not started by the name of an app. */
+/**
+ * Describes how to create the state machine of a replica. `app` is "" if the replica was not started by the name of an
+ * app.
+ */
 type MachineSpec = Pick<ReplicaStart, "app" | "kind" | "make" | "whileLeader">;
 
 /** Describes how to create a replica's in-memory state machine from a factory. */
@@ -108,8 +111,8 @@ export async function startReplica(parts: Parts, start: ReplicaStart): Promise<v
 }
 
 /**
- * Wraps a state machine factory, to validate its result and to log the stack if it throws. The masters, which start
- * most replicas, only get the error's message.
+ * Wraps a state machine factory, to validate its result and to log the stack if it throws. The stack would otherwise be
+ * lost: the masters, which start most replicas, only get the error's message.
  */
 function checkedMake(
   { env, machineWarnings }: Parts,
@@ -150,8 +153,8 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let noRoom: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // The `noRoom` callback reports a full disk. Set it only for on-disk state machines, which need it, because it
-    // keeps all variables of this function in memory.
+    // The `noRoom` callback reports a full disk. As long as it exists, it keeps all variables of this function in
+    // memory. So set it only for on-disk state machines, which need it.
     if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });

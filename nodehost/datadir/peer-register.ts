@@ -220,7 +220,10 @@ export class PeerRegister implements PeerRecordStore {
     return hello.hostId === this.#self.hostId && hello.incarnation.nonce !== this.#self.nonce;
   }
 
-  /** True if `twin`, a process with this host's identity, started earlier. Then this process is the copy. */
+  /**
+   * True if `twin`, another process with this host's identity, started before this process. This process then runs on
+   * the copy of the data directory.
+   */
   startedAfter(twin: Hello): boolean {
     return twin.dataSetId === this.#self.dataSetId && twin.incarnation.counter < this.#self.counter;
   }

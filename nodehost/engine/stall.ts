@@ -1,7 +1,8 @@
 /**
- * Detects stalls of this process: its event loop was blocked, or the whole machine. The silence of other hosts during a
- * stall means nothing, because this host could not receive their messages. An election that became due in a stall
- * therefore waits once more (P52 in docs/internals/pitfalls.md), so that the host does not disturb all of its shards.
+ * Detects stalls of this process, in which its event loop or the whole machine was blocked. The silence of other hosts
+ * during a stall means nothing, because this host could not receive their messages. An election that became due in a
+ * stall is therefore postponed once (P52 in docs/internals/pitfalls.md), so that the host does not disturb all of its
+ * shards.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
@@ -65,7 +66,10 @@ export class StallWatch {
     return stalled;
   }
 
-  /** True if the deadline expired during the last stall, and that stall was long compared with the election timeout. */
+  /**
+   * True if the deadline expired during the last stall, and that stall lasted at least half an election timeout. The
+   * caller then postpones the election.
+   */
   excuses(deadlineMs: TimeMs, electionTimeoutMs: number): boolean {
     if (deadlineMs <= this.#startMs || deadlineMs > this.#endMs) return false;
     return this.#endMs - this.#startMs >= electionTimeoutMs / 2;

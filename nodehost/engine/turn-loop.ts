@@ -50,7 +50,10 @@ export class TurnLoop {
     this.beats = new HeartbeatFastPath({ hosts, stall, ready: (replica) => this.add(replica), settled });
   }
 
-  /** Number of ticks, of turns, and of replicas summed over all turns. */
+  /**
+   * `ticks` and `turns` count the ticks and the turns. `steps` counts each replica once for every turn that includes
+   * it.
+   */
   get counts(): { readonly ticks: number; readonly turns: number; readonly steps: number } {
     return { ...this.#counts };
   }

@@ -1,6 +1,7 @@
 /**
  * Closes everything that was opened, in reverse order. A failed step does not prevent the others. Steps that exceed the
- * time limit, for example because a disk hangs, are left to the end of the process.
+ * time limit, for example because a disk hangs, are not awaited any longer. Their resources are left to be freed when
+ * the process exits.
  *
  * Invariant: the `last` step, which releases the directory lock, runs only if all other steps have ended.
  */

@@ -66,7 +66,7 @@ export interface Services {
   readonly serveLocal: GrpcService["serveLocal"];
   /** Why the replica of a shard was not restarted when the host opened. */
   readonly startFailures: ReadonlyMap<ShardId, string>;
-  /** Sends a report to the masters now, if there are any. */
+  /** Sends a report to the masters now, if the host has masters. */
   report(): void;
   close(): Promise<void>;
 }
@@ -333,7 +333,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime`. That is known only once it has answered a report.
+    // A custom master client may never call `learnTime` to pass on the masters' time. That is known only once it has
+    // answered a report, so from then on let the shards use this host's time as it is.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);

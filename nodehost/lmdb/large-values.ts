@@ -1,8 +1,9 @@
 /**
- * Brings a large value into the page cache with one read. Through the memory map, the event loop would wait for the disk
- * once per page. lmdb does not expose the position of a value, so this searches the B-tree with ordinary reads.
+ * Brings a large value into the page cache with one read. If the value were read through the memory map instead, the
+ * event loop would wait for the disk once per page. lmdb does not expose the position of a value, so this module
+ * searches the B-tree with ordinary file reads.
  *
- * Invariant: as in read-ahead.ts, this is only a hint, and gives up at anything unexpected.
+ * Invariant: as in read-ahead.ts, the load is only a hint, and gives up at anything unexpected.
  */
 import { closeSync, openSync, readSync } from "node:fs";
 import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, PAGE, readUint48At } from "./pages.js";

@@ -1,8 +1,8 @@
 /**
- * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have caused the crash. If use-mark.ts
- * considers that possible, a child process first reads all pages (walk.ts), so that damage becomes an error instead of
- * a restart loop. After any other crash, the host checks the file while it is in use. A file that consists mostly of
- * free pages is rewritten (rewrite.ts).
+ * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have caused the crash. If the in-use
+ * marker (use-mark.ts) shows that this is possible, a child process first reads all pages (walk.ts), so that damage
+ * becomes an error instead of a restart loop. After any other crash, the host checks the file while it is in use. A
+ * file that consists mostly of free pages is rewritten (rewrite.ts).
  */
 
 import { channel } from "node:diagnostics_channel";

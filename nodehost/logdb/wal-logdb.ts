@@ -250,8 +250,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Call it when recovery has finished. From then on, the log writes an empty seal frame whenever it becomes idle (see
-   * `WalWriter.seal`).
+   * Call it when recovery has finished. From then on, the log writes a seal whenever it becomes idle: an empty frame
+   * which proves that the previous frame was durable (see `WalWriter.seal`).
    */
   opened(): void {
     this.#idle();
@@ -354,9 +354,10 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue. Each segment
-   * begins with a checkpoint frame, which has the state of all replicas. During a job, the current segment may be new
-   * and that frame not yet durable. The old segments then hold the only checkpoint.
+   * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue, or the last
+   * checkpoint could be lost: each segment begins with a checkpoint frame, which has the state of all replicas. During
+   * a job, the current segment may be new and that frame not yet durable. The old segments then hold the only
+   * checkpoint.
    */
   #retire(): void {
     const { segments } = this.#start;
@@ -428,7 +429,7 @@ export class WalLog implements WalLogDb {
 
   async #close(): Promise<void> {
     const relocated = this.#relocator.stop();
-    // After a failure a read may never settle, so do not wait for it.
+    // After a fatal failure, a read of the relocator may never settle, so do not wait for the relocator then.
     if (this.#fatal === undefined) await relocated;
     await this.#becomeIdle();
     if (this.#fatal === undefined && !this.#writer.sealed) this.#seal();

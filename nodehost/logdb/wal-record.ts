@@ -271,7 +271,7 @@ function encodeBootstrap(record: BootstrapRecord): Uint8Array {
   return w.text(record.app).blob(new TextEncoder().encode(record.config)).finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes a replica's bootstrap record, which says how the replica was first started. Throws MalformedError. */
 export function decodeBootstrap(bytes: Uint8Array): BootstrapRecord {
   const r = new ByteReader(bytes);
   const join = r.bool();
@@ -291,7 +291,7 @@ export function encodeSnapshot(meta: SnapshotMeta): Uint8Array {
   return w.finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes the metadata of a snapshot, as the log stores it. Throws MalformedError. */
 export function decodeSnapshot(bytes: Uint8Array): SnapshotMeta {
   const r = new ByteReader(bytes);
   const meta = readSnapshotMeta(r);

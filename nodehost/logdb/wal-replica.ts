@@ -28,7 +28,10 @@ export interface Segment extends SegmentIdentity {
   liveRanges: number;
   /** Total size of the blocks with live entries. */
   liveBytes: number;
-  /** Total size of all blocks ever stored in it, and of those that were moved there from older segments. */
+  /**
+   * `placedBytes` is the total size of all blocks ever stored in the segment. `movedBytes` is the part of it that was
+   * moved there from older segments.
+   */
   placedBytes: number;
   movedBytes: number;
   /** True if part of the segment could not be read. It then gets no more frames, and is not reused. */

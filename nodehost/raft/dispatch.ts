@@ -213,7 +213,8 @@ function passesTermRule(s: RaftState, m: Message): boolean {
   // count on learning that from the successor's vote request: the request can arrive after the refusal, and a
   // non-voting member gets none at all.
   if (m.type === MessageType.ProposeRefused) expectSuccessor(s);
-  // Retry the campaign soon. Only with pre-vote, because then the campaign itself does not raise the term.
+  // The campaign was answered with a newer term, so retry it soon. Do this only with pre-vote, because then the
+  // campaign itself does not raise the term.
   if (isLate && s.config.preVote) scheduleCampaignRetry(s);
   return true;
 }

@@ -2,8 +2,8 @@
  * Takes the place of `Rsm` in a witness, which has no state machine: tracks membership and applied index. Its snapshots
  * are records without a file.
  *
- * Invariants: entries are applied once, in index order. An application entry fences the replica: the Raft core accepts
- * none for a witness, so one would be a bug (R20).
+ * Invariants: entries are applied once, in index order. If an entry with an application's command arrives here, the
+ * replica is fenced. The Raft core accepts no such entries for a witness, so that would be a bug (R20).
  */
 import { assert } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";

@@ -184,7 +184,7 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
   for (const [id, target] of members) {
     const member = { replicaId: id, target, expectedConfigChangeIndex: 0 };
     if (id === replicaId) changes.unshift({ ...member, kind: "shrink", bootstrap: false });
-    // `bootstrap` marks a future voter, which the leader promotes by itself.
+    // On an "addNonVoting" change, `bootstrap` marks a future voter, which the leader promotes by itself.
     else changes.push({ ...member, kind: "addNonVoting", bootstrap: true });
   }
   const term = hardState.term + 1;

@@ -63,7 +63,10 @@ export class SnapshotReceiver {
     this.#watch();
   }
 
-  /** Throws MalformedError. The caller must then break the link and call `closed`. */
+  /**
+   * Handles one received frame of the snapshot stream. Throws MalformedError, after which the caller must break the
+   * link and call `closed`.
+   */
   frame(kind: number, frame: Uint8Array): void {
     if (kind === FrameKind.SnapshotHeader && this.#state === "header") {
       this.#start(decodeSnapshotHeader(frame));
@@ -154,7 +157,8 @@ export class SnapshotReceiver {
     }
     this.#state = "ended";
     this.#inbox.end();
-    // The sender only waits from here on. Storing may take long, so acknowledge regularly that this host is alive.
+    // From here on, the sender only waits for the result. Storing may take long, so send Ack frames regularly to show
+    // the sender that this host is alive.
     this.#options.link.resume();
     this.#timer?.cancel();
     const { env, limits, link } = this.#options;

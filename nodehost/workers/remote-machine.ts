@@ -1,6 +1,6 @@
 /**
- * The host's proxy for a state machine in a worker thread. It has the interface of that kind of state machine, and
- * returns every answer as a promise.
+ * The host's proxy for a state machine in a worker thread. The proxy has the same interface as the state machine,
+ * whatever its kind, and returns every answer as a promise.
  */
 import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
@@ -49,7 +49,8 @@ class Prepared {
 const NOTHING_PREPARED = 0;
 
 /**
- * Stands in for a state machine on the host's main thread, and forwards each call to the worker thread that runs it.
+ * A proxy on the host's main thread for a state machine that runs in a worker thread. It forwards each call to that
+ * thread.
  */
 export class WorkerStateMachineProxy {
   /** Resolves if this state machine is lost because another state machine has crashed the thread that they share. */

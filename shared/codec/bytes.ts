@@ -1,6 +1,6 @@
 /**
  * Little-endian reader and writer for hand-written formats. The reader throws a MalformedError for any length or
- * integer that does not fit; it never asserts on input. Callers turn that error into a typed answer.
+ * integer that does not fit; invalid input never fails an assertion. Callers turn that error into a typed answer.
  */
 
 /** Bytes from a peer or a disk do not have the expected format. */
@@ -12,7 +12,10 @@ const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder("utf-8", { fatal: true });
 const TWO_32 = 4294967296;
 
-/** Returns a copy of the same class, so a Buffer stays a Buffer. The `slice` method of a Buffer only returns a view. */
+/**
+ * Returns a copy of the same class, so a Buffer stays a Buffer. `bytes.slice()` would not do, because for a Buffer it
+ * only returns a view.
+ */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   return Uint8Array.prototype.slice.call(bytes);
 }

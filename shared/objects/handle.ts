@@ -1,6 +1,6 @@
 /**
- * Creates the handle (a proxy) whose methods call a replicated object. It needs no definition, because the host checks
- * each name.
+ * Creates the handle (a proxy) whose methods call a replicated object. The handle does not need the object's
+ * definition, because the host checks each method name.
  */
 
 import type { WatchedValue } from "../types/watched-value.js";

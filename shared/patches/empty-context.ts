@@ -38,7 +38,10 @@ export function inEmptyContext<T>(run: () => T): T {
   }
 }
 
-/** Checks that `inEmptyContext` works, and warns if this version of Node keeps its stores under other names. */
+/**
+ * Checks that `inEmptyContext` works. Warns if it does not, which happens if this version of Node keeps the stores of
+ * AsyncLocalStorage under other symbol names.
+ */
 export function checkEmptyContext(): void {
   const probe = new AsyncLocalStorage<true>();
   // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those

@@ -126,8 +126,8 @@ export class ShardQueue implements ScheduledQueue {
           return find();
         }).then(resolve, reject);
         if (hasRun) return undefined;
-        // The gate is waiting for memory, so pause the queue until this query has run. Otherwise all queued queries
-        // would pile up at the gate, and later run outside the time budget.
+        // The memory gate has delayed the query until there is memory for its answer, so pause the queue until this
+        // query has run. Otherwise all queued queries would pile up at the gate, and later run outside the time budget.
         return new Promise<void>((resume) => {
           onRun = resume;
           void answered.then(resume);

@@ -282,7 +282,7 @@ export interface PlanFlags {
   readonly shard?: string;
 }
 
-/** `plan`: prints the planned actions, those that are not planned, and the reasons. */
+/** `plan`: prints the actions that the masters have planned, what they are not doing, and the reasons. */
 export async function showPlan(output: Output, admin: MasterClient, flags: PlanFlags): Promise<void> {
   const plan = await admin.plan({ dryRun: flags.dryRun === true, ...given({ shard: flags.shard }) });
   if (output.json) {

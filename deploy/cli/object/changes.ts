@@ -17,7 +17,7 @@ import { ArchiveReader } from "./archive/reader.js";
 import { parseKeep } from "./archive/time.js";
 import { ArchiveWriter } from "./archive/writer.js";
 
-/** Interval of the marks of an archive while nothing changes. */
+/** While nothing changes, the archive gets a new mark (a recoverable point in time) at this interval. */
 const IDLE_MS = 2_000;
 /** Interval of the progress lines of an archiver that has caught up. */
 const REPORT_MS = 60_000;

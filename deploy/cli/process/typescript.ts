@@ -193,8 +193,8 @@ async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string):
   const wanted = name.startsWith("file:") ? fileURLToPath(name) : name;
   const { path, external } = await builder.resolve(wanted, { importer, resolveDir, kind, pluginData: builder });
   if (path === "" || external) return undefined;
-  // Let esbuild resolve a TypeScript file if possible, because it applies tsconfig.json only to the files that it has
-  // found itself.
+  // Leave a TypeScript file to esbuild's own resolution if possible, by returning undefined. esbuild applies
+  // tsconfig.json only to the files that it has found itself.
   if (isTypeScript(path)) return wanted === name ? undefined : { path };
   if (!isLoadedByNode(path, name, importer)) {
     // Prefer the TypeScript source, because a compiled file beside it may be out of date.

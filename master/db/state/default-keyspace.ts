@@ -26,8 +26,8 @@ export function rememberOnlyKeyspace(state: MasterState): void {
 }
 
 /**
- * Returns the name of the default keyspace. Undefined if there is no default, or if there are fewer than two ordinary
- * keyspaces.
+ * Returns the name of the default keyspace, which clients that name no keyspace use. Undefined if there is no default,
+ * or if there are fewer than two ordinary keyspaces (those that are not marked as restored from a backup).
  */
 export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
   const names = ordinaryNames(db);

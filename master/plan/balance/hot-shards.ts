@@ -19,9 +19,10 @@ import type { LeaderBalancingRun } from "./leader-round.js";
 import type { ShardLeadership } from "./leader-tally.js";
 
 /**
- * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange. That
- * other shard must have at most this fraction of the hot shard's requests. Requests are compared instead of CPU use,
- * because a slow machine would otherwise exchange equal shards with a fast machine forever.
+ * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange, to
+ * keep the numbers of leaders even. That other shard must have at most this fraction of the hot shard's requests.
+ * Requests are compared instead of CPU use, because equal shards look hotter on a slow machine, which would then
+ * exchange them with a fast machine forever.
  */
 const EXCHANGE_SHARE_MAX = 0.25;
 

@@ -114,7 +114,8 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 /**
  * True if the placement should wait for the `busy` host, which gives a better spread, instead of taking the `free`
  * host. Balancing would correct a worse spread only minutes later, and until then one failure could stop the shard. So
- * a drain always waits, and a repair waits as long as the busy host keeps finishing transfers.
+ * a drain, where the old member still serves (`waitsForBetterSpread`), always waits. A repair waits as long as the busy
+ * host keeps finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [
@@ -180,7 +181,7 @@ export function whyHostCannotTakeReplica(
   if (isHostTooOld(ctx.view, host.hostId)) return { kind: "tooOld" };
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   // For an urgent repair, a host that was failing but is stable now is better than no host. A newly started master
-  // would not even know that host's history.
+  // would choose such a host anyway, because it does not know the host's history.
   const isLastResort = state === "Failing" && request.isUrgent === true && isSteadyNow(ctx, host.hostId);
   if (state !== "Up" && !isLastResort && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
     return { kind: "state", name: state };

@@ -17,7 +17,8 @@ export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFa
   const crashes = (hostId: HostId): boolean => {
     const host = ctx.host(hostId);
     if (host?.isUnsteady !== true || host.lastCrashMs === undefined) return false;
-    // A shard that was restored after the crashes cannot have caused them. A negative age is due to a wrong clock.
+    // Count only crashes since the shard was created: a shard that was restored after the crashes cannot have caused
+    // them. A negative age is due to a wrong clock, and then every crash counts.
     return ageMs < 0 || ctx.nowMs - host.lastCrashMs <= ageMs;
   };
   const hosts = voters.map(({ hostId }) => hostId);

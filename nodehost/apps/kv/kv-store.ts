@@ -134,7 +134,7 @@ export class KvView {
     this.hash = hash;
   }
 
-  /** Memory cost of the view: number of old pairs and new keys. */
+  /** A measure of the view's memory cost: the number of old pairs and newly added keys that it has to remember. */
   get keptCount(): number {
     return this.#kept.size;
   }

@@ -81,8 +81,8 @@ export class KvMachine implements ConcurrentStateMachine {
   }
 
   /**
-   * True if the command cannot make the state larger. A command that replaces a value with one of the same or a smaller
-   * size also counts as deleting.
+   * True if the command cannot make the state larger. That covers deletions, and also commands that replace a value
+   * with one of the same or a smaller size.
    */
   [ONLY_DELETES](cmd: Uint8Array): boolean {
     const command = decodeKvCommand(cmd);

@@ -28,9 +28,9 @@ export type ProposalDelayReason = "memory" | "backlog" | "stall";
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
- * Maximum size of the proposals that wait because the log is busy. It is larger than the usual limit of the queue. The
- * log is kept short in that case (common/log-window.ts), so the waiting proposals may use the memory that the log
- * saves.
+ * Maximum size of the proposals that wait because the log is busy. It is larger than the usual limit of the queue:
+ * while the log is busy, admission control keeps it short (common/log-window.ts), so the waiting proposals may use the
+ * memory that the log does not need.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
@@ -45,7 +45,10 @@ export class DelayedProposals {
   #earliestDeadlineMs: TimeMs = Number.POSITIVE_INFINITY;
   /** What the oldest proposal last waited for. */
   #obstacle: ProposalDelayReason = "memory";
-  /** True while a submitted proposal is being timed until its answer. Only one proposal is timed at a time. */
+  /**
+   * True while the time from one proposal's submission to its answer is being measured, for the load shedder `#wait`.
+   * Only one proposal is timed at a time.
+   */
   #isTiming = false;
   readonly #now: () => TimeMs;
 

@@ -5,7 +5,10 @@
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 
-/** Number of slots. An item with a later deadline is checked once per revolution of the wheel. */
+/**
+ * Number of slots, one for each tick. An item whose deadline is more than this many ticks away is checked once per
+ * revolution of the wheel.
+ */
 const SLOTS = 256;
 /** Value of `armedSlot` for an item that is in no slot. */
 export const UNARMED = -1;
@@ -19,10 +22,11 @@ export interface ItemWithDeadline {
 }
 
 /**
- * Slot n holds the items that may be due in [n, n + 1) ticks. Entries are lazy: if a deadline moves later, its entry
- * stays where it is; if it moves earlier, the old entry stays behind and `armedSlot` shows that it is outdated. A
- * deadline that keeps moving, as on a follower that gets heartbeats, therefore costs one check per deadline and not one
- * per move.
+ * A timer wheel. Slot n holds the items that may be due in [n, n + 1) ticks. Entries are lazy: if a deadline moves
+ * later, its entry stays where it is, and the item is armed again when that slot is checked. If a deadline moves
+ * earlier, the item gets a new entry; the old one stays behind, and `armedSlot` shows that it is outdated. A deadline
+ * that keeps moving, as on a follower that gets heartbeats, therefore costs one check per deadline and not one per
+ * move.
  */
 export class DeadlineWheel<T extends ItemWithDeadline> {
   readonly #tickMs: number;

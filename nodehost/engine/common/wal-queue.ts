@@ -92,8 +92,9 @@ class Waiting implements ReplicaKey {
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * Tells the log's admission control (`LogAdmissionWindow.leave`) how far the queued entries are written, once this
-   * batch is durable. 0 if the batch contains only some of the waiting updates.
+   * The queue's position (`WalQueue.#position`) up to which all entries are written once this batch is durable. It is
+   * then passed to the log's admission control (`LogAdmissionWindow.leave`). 0 if the batch contains only some of the
+   * waiting updates.
    */
   position = 0;
   /** The size of the entries. Set by `cut`. */
@@ -174,9 +175,10 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;
-  // A snapshot with `reset` makes the log begin again after that snapshot, before the record's entries are appended. A
-  // merged record has only one snapshot, the later one, so the reset would apply to that. It would then cut off those
-  // entries of `earlier` that the later snapshot covers.
+  // Do not merge if only `earlier` resets the log. A snapshot with `reset` makes the log begin again after that
+  // snapshot, before the record's entries are appended. A merged record has only one snapshot, the later one, so the
+  // reset would apply to the later snapshot. It would then cut off those entries of `earlier` that the later snapshot
+  // covers.
   if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
   const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
   // `next` overwrites entries that the earlier snapshot covers. Raft never does this, because a snapshot contains only

@@ -128,7 +128,8 @@ export class SnapshotOutbox {
         const isFull = isOpError(error) && error.code === "DL_ERR_DISK_FULL";
         if (isFull || damage !== undefined) this.#backOff(to, backoff);
         this.#failed(to, sending.index, error);
-        // An on-disk state machine streams its own data, so the damage is not in a snapshot file.
+        // `#damaged` reports a damaged snapshot file. Skip it for an on-disk state machine, which streams its own data,
+        // so the damage is not in such a file.
         if (isDamage(error) && !onDisk) this.#damaged(newest, errorText(error));
       },
     );

@@ -65,8 +65,8 @@ async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?
 }
 
 /**
- * Drops the tasks that the pages have missed. A task gets a new id whenever it fails, so the pages miss those that have
- * failed since the request began.
+ * Drops the tasks that the pages have missed. The pages cover only the ids that existed when the request began. A task
+ * gets a new id whenever it fails, so the pages miss those that have failed since then.
  */
 async function dropRenumbered(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   // The action "drop" spares tasks with only one failure, because they were not failing yet when the request began.

@@ -49,7 +49,10 @@ export interface CallLimit {
   readonly signal: AbortSignal | undefined;
 }
 
-/** A shard that has recently had slow or rejected calls. The calls of other shards need no listener and no signal. */
+/**
+ * A shard that has recently had slow or rejected calls. Only calls to such a shard get a listener for the caller's
+ * disconnect, and an abort signal. The calls of other shards need neither.
+ */
 class SlowShard {
   forgetMs: TimeMs = 0;
   /** The open calls whose callers have hung up. */
@@ -71,7 +74,8 @@ class SlowShard {
 
   onAnswerInTime(): void {
     this.#patientCallers += 1;
-    // A few impatient callers must not shorten the timeout of the others.
+    // A few impatient callers must not shorten the timeout of the others. So discard the recorded hang-ups once the
+    // callers that waited for their answer outnumber them.
     if (this.#patientCallers > this.#waitsMs.length) this.#restart();
   }
 

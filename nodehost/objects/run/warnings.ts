@@ -1,4 +1,7 @@
-/** Tells the developer about likely mistakes in a method, once per process, and also without a logger. */
+/**
+ * Tells the developer about likely mistakes in an object's method. Each warning appears once per process, and appears
+ * even if no logger is configured.
+ */
 
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
@@ -8,6 +11,7 @@ import type { Plain } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 
+/** Warns the developer about likely mistakes in the methods of objects, once for each method and topic. */
 export class Warnings {
   readonly #logger: Logger;
   readonly #given = new Set<string>();

@@ -41,7 +41,10 @@ const CALLER_SHARE = 1 / 8;
 
 interface Client {
   confirmed: number;
-  /** The latest deadline of this client's calls. Until that time, `confirmed` is needed to refuse late retries. */
+  /**
+   * The latest deadline of this client's calls. Until that time the record must be kept, because `confirmed` (the call
+   * number up to which the client has confirmed its answers) is needed to refuse late retries.
+   */
   latestMs: number;
   /** The stored answers, sorted by call number. Most calls arrive in this order, so an array is cheaper than a map. */
   answers: AnsweredCall[];
@@ -263,10 +266,11 @@ export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): An
 
 /**
  * Returns a checksum of a call's target and arguments, to detect different calls that share an id by mistake. It need
- * not resist an attacker, who could only mislead itself.
+ * not resist deliberate collisions, because a caller that forges one could only mislead itself.
  */
 export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
-  // For short inputs, joining the strings and calling zlib would cost more than the checksum itself.
+  // Short inputs are checksummed in JavaScript, because joining the strings and calling zlib would cost more than the
+  // checksum itself. zlib gives the same result, and handles the other inputs.
   const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
   return (args.length <= SHORT_CRC_BYTES ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }
@@ -311,9 +315,9 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
  * Returns the key of the only object that a client has called, or undefined if that is not known. Reads the start of
  * what `writeClient` writes from snapshot version 2 on.
  *
- * An object is stored only for calls with an idempotency key. But the first call of an ordinary client whose clock is
- * ahead looks the same, and its later calls go to any object. So the stored object counts only if there is no trace of
- * a second call.
+ * A client's record names an object only if the call had an idempotency key, which is recognized by its distant
+ * deadline. But the first call of an ordinary client whose clock is ahead looks the same, and its later calls go to any
+ * object. So the named object counts only if there is no trace of a second call.
  */
 export function readSoleCalledKey(r: ValueReader): string | undefined {
   r.text();

@@ -178,9 +178,9 @@ function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number,
 
 /**
  * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. It stops after
- * about `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry. An object is released in one
- * step, so that its tasks run in time order. Only an object with very many timers needs several entries, which release
- * the earliest timers first.
+ * about `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry. Normally all tasks of an object
+ * are released in one step, so that they run in time order. Only an object with very many timers needs several entries,
+ * which release the earliest timers first.
  */
 export function applyRelease(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;

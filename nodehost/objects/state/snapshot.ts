@@ -52,7 +52,10 @@ export const PIECE_BYTES = 16 * 1024;
 export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
 /** The name of one part of a snapshot. */
 export type Section = (typeof SECTIONS)[number];
-/** Stands in the head for a section whose number of frames is not known yet. An empty frame ends such a section. */
+/**
+ * The value that a snapshot's head gives as a section's number of frames, if that number is not known yet. An empty
+ * frame ends such a section.
+ */
 export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 /** A frame of length 0. It ends a section whose number of frames is `UNKNOWN_FRAME_COUNT`. */
 export const EMPTY_FRAME: Uint8Array = new Uint8Array(HEAD_BYTES);

@@ -26,11 +26,11 @@ const LAZY_BYTES_MAX = 4_096;
 type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">;
 
 /**
- * One object at one revision. Never changed, apart from the cached hash and the form of its state.
+ * One object at one revision. Never changed, apart from the cached hash and the form of its state (encoded or decoded).
  *
  * This is a class, because V8 pretenures object literals. Once most objects from one literal have survived a garbage
- * collection, as happens in a load, V8 creates all later ones in the old generation. Each revision would then keep its
- * state alive until a full collection.
+ * collection, as happens when many objects are loaded, V8 creates all later ones in the old generation. Each revision
+ * would then keep its state alive until a full collection.
  */
 export class StoredObject {
   readonly type: string;
@@ -82,7 +82,10 @@ export interface ObjectRefs {
    * removed and created again gets a new id, so it receives nothing that was meant for the removed object.
    */
   readonly incarnation: number;
-  /** See `baseVersionOf`. It is 0 until the version of the object changes, from feature level 4 on. */
+  /**
+   * See `baseVersionOf`. It is 0, which stands for the object's current version, until that version changes at feature
+   * level 4 or later.
+   */
   readonly baseVersion: number;
 }
 
@@ -213,7 +216,7 @@ function readHead(r: ValueReader): CollectionHead {
   return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
 }
 
-/** The heap of a `StoredObject` itself: a header of three words, and its fields. */
+/** The heap size of a `StoredObject` itself: a header of three words, and its fields. */
 const STORED_BYTES = 88;
 
 /**
@@ -253,14 +256,15 @@ export const ROW_CODEC: ValueCodec<string> = {
 
 export { latin1Of };
 
+/** Converts a row's value, a string with one character per byte, to bytes. */
 export function bytesOfRow(value: string): Uint8Array {
   return Buffer.from(value, "latin1");
 }
 
 /**
- * The first character of a row that stores the type version that wrote it. Most rows store no version, because they
- * have their object's base version (`baseVersionOf`). From feature level 4 on, any other row begins with U+00FF, the
- * version in decimal digits, and a space. No encoded value begins like that.
+ * If a row stores the type version that wrote it, the row begins with this character. Most rows store no version,
+ * because they have their object's base version (`baseVersionOf`). From feature level 4 on, any other row begins with
+ * U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
  */
 const MARK = "\u00ff";
 

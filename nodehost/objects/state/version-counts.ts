@@ -17,7 +17,10 @@ import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
 const VERSIONS = "versions";
 /** The stored prefix of the rows that hold the progress of a recount. */
 const RECOUNT = "census";
-/** Limits the objects that one entry counts. All replicas must apply an entry alike, so these must never change. */
+/**
+ * Limits the objects that one log entry of a recount counts. All replicas must apply an entry alike, so these limits
+ * must never change.
+ */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
 /** A shard's replicated counts of its objects, by type and by the version that last wrote them. */
@@ -42,7 +45,7 @@ export class VersionCounts {
     return [...this.#uncounted.keys()];
   }
 
-  /** The number of objects that a version above this one has written. */
+  /** The number of objects of this type that were last written by a version above `version`. */
   above(type: string, version: number): number {
     const prefix = `${type} `;
     const names = this.#rows.keys(VERSIONS, rangeWithPrefix(prefix), Number.POSITIVE_INFINITY);

@@ -1,7 +1,7 @@
 /**
- * The entries of a table as records of LMDB. The name of an entry sorts as its key does in JavaScript. A name may be
- * too long for an LMDB key, so a long name is stored under its first bytes and a digest, and the value holds the full
- * name.
+ * The entries of a table as records of LMDB. An entry's name is the encoding of its table, prefix and key. Names sort
+ * as their keys do in JavaScript. A name may be too long for an LMDB key, so a long name is stored under its first
+ * bytes and a digest, and the value holds the full name.
  *
  *   name   u8 table, prefix, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
  *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
@@ -25,7 +25,10 @@ const HEAD_BYTES = 8;
  * buffer in its heap, and a native call would first have to move it out.
  */
 const SHORT_BYTES = 64;
-/** These two bytes never occur in an encoded code unit. */
+/**
+ * `SEPARATOR` ends the prefix in a record's name, and `HIGHEST` serves as the upper bound of a range. Neither byte ever
+ * occurs in an encoded UTF-16 code unit.
+ */
 const SEPARATOR = 0xfe;
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
@@ -171,8 +174,8 @@ export class Records {
     if (isHighest) this.#highest = key;
     const { db } = this.#lmdb;
     if (isHighest && key.length + value.length >= APPENDED_BYTES_MIN) {
-      // `put` takes the options of `putSync`, although its type does not say so. It then returns a promise of its own,
-      // which a failed commit rejects. The batch reports that failure.
+      // `put` takes the options of `putSync`, although its type does not say so. With them it returns a promise of its
+      // own, which a failed commit rejects. Ignore that rejection, because the batch reports the same failure.
       Promise.resolve(Reflect.apply(db.put, db, [key, value, APPEND])).catch(() => {});
     } else void db.put(key, value);
   }
@@ -229,7 +232,7 @@ export class Records {
 
   /**
    * Runs `read` with file read-ahead. `read` must call `all` for the tables in order, and await `pass` between its
-   * steps.
+   * steps. `pass` tells the read-ahead how many records were read, and may wait for it to catch up.
    */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>, isNeeded?: () => boolean): Promise<void> {
     const before = this.#scanned;
@@ -267,6 +270,7 @@ export class Records {
   }
 }
 
+/** Decodes an LMDB key and value into a table entry. Throws if the checksum does not match. */
 export function decodeRecord(key: Buffer, value: Buffer): StoredRecord {
   if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== checksumOf(key, value)) {
     throw new Error("a record does not have its checksum");

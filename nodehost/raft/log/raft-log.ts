@@ -35,8 +35,8 @@ export interface RaftLogStart {
 export type AppendResult = "ok" | "contradiction";
 
 /**
- * All unapplied entries are in memory, with a cache of applied ones. The core reads older entries from disk
- * (LogReader).
+ * The Raft log of one replica. It holds all unapplied entries in memory, and a cache of applied ones. The core reads
+ * older entries from disk (LogReader).
  */
 export class RaftLog {
   readonly #memory = new BlockList();
@@ -205,7 +205,10 @@ export class RaftLog {
     return to > this.#last ? this.#last + 1 : undefined;
   }
 
-  /** Removes all entries ≥ `index`. Pending and completed writes then count only up to index − 1. */
+  /**
+   * Removes all entries ≥ `index`. Writes of the removed entries, whether pending or completed, then count as durable
+   * only up to index − 1.
+   */
   truncate(index: Index): void {
     assert(index > this.#commit, "truncation of committed entries");
     if (index > this.#last) return;

@@ -230,8 +230,9 @@ export class RowImport {
       await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
-      // An export writes the field `last` for every collection. So an unknown collection without `last` is rejected: it
-      // is more likely a misspelling than a collection that the definition no longer declares.
+      // An export writes the field `last` for every collection, so a collection without `last` was not written by an
+      // export. If it is also unknown, it is rejected: it is more likely a misspelling than a collection that the
+      // definition no longer declares.
       if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {
@@ -313,7 +314,10 @@ export class RowImport {
     return rows;
   }
 
-  /** Asks the shard whether its definition has the collection, and whether it can store the rows otherwise. */
+  /**
+   * Asks the shard whether its object definition declares the collection, and if not, whether it can store the rows
+   * anyway.
+   */
   async #acceptance({ shardId, type }: Target, collection: string): Promise<Acceptance> {
     const kind = `${shardId} ${type} ${collection}`;
     const known = this.#acceptances.get(kind);
@@ -348,7 +352,10 @@ export class RowImport {
   }
 }
 
-/** Throws unless there are as many separate rows as the record says. Returns the collections whose number it states. */
+/**
+ * Throws unless each collection has as many rows in separate records as the object's record states. Returns the names
+ * of the collections for which it states a number.
+ */
 function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
   const { separateRows } = record;
   if (!isGiven(separateRows)) return [];

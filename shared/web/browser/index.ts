@@ -110,7 +110,8 @@ export class BrowserClient {
       const { state, reason } = this;
       if (state === "refused" || state === "open") this[IS_LOGGED_OUT] = state === "refused";
       this.#failIfEnded();
-      // `onState` is written for a browser and may use its globals, so it is not called during server-side rendering.
+      // The link is idle during server-side rendering. `onState` is not called then, because it is written for a
+      // browser and may use its globals.
       if (this.#link.isIdle) return;
       // Each callback of the application runs in a microtask of its own, so that its exceptions cannot break the
       // client.
@@ -227,7 +228,7 @@ export class BrowserClient {
     this.#failIfEnded();
   }
 
-  /** Ends the connection. Calls that were sent reject with outcome `unknown`, and the loops of watches end. */
+  /** Ends the connection. Calls that were already sent reject with outcome `unknown`, and the loops of watches end. */
   close(): void {
     this.#isClosed = true;
     this.#link.end("closed");

@@ -224,8 +224,9 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
-    // Send a new `beat` only if none is outstanding. The client answers each beat on arrival, and those answers came
-    // before this ping. So an outstanding beat is still on its way to the client, and will serve as the reply.
+    // A ping is answered with a `beat` (a heartbeat), but a new one is sent only if none is outstanding. The client
+    // answers each beat on arrival, so its answers to all beats that it has received came before this ping. An
+    // outstanding beat is therefore still on its way to the client, and will serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
@@ -374,8 +375,9 @@ export class Connection {
 const CAUSED_BY_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
 
 /**
- * Counts the error, logs it unless the browser is at fault, and returns the reply. A browser gets the text of only a
- * few errors. All others may hold exceptions of the application, addresses of hosts or names of certificates.
+ * Counts the error, logs it unless the browser is at fault, and returns the reply. The reply includes the error's text
+ * for only a few errors, because the text of all others may hold exceptions of the application, addresses of hosts or
+ * names of certificates.
  */
 function failureOf(
   thrown: unknown,
