@@ -25,8 +25,8 @@ interface LimitsRequest extends Audit {
 
 /**
  * Changes the limits and returns them. A request without new values changes nothing. Rejects with
- * DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the feature level is too low for a limit of the snapshot
- * bandwidth.
+ * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_VERSION if the request changes the limit of the snapshot bandwidth, and
+ * the feature level is too low for that.
  */
 export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
   const why = auditText(request);

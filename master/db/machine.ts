@@ -80,8 +80,8 @@ export class MasterDb {
   }
 
   /**
-   * Returns the current record of one shard. This is cheaper than `view()`: a view shares the tables' hash buckets, so
-   * the next commands have to copy each bucket that they change (see table.ts).
+   * Returns the current record of one shard. This is cheaper than `view()`. A view shares the tables' hash buckets and
+   * must not change, so after each view the next commands have to copy each bucket that they change (see table.ts).
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#state.shards.get(shardId);

@@ -139,8 +139,8 @@ export class DeploymentClock {
     // Adopt the time that the hosts already use. This is needed at the start, and after a long pause, in which another
     // master may have led.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // The previous leader may have chosen that time without hearing from some machines. Those machines now vote with
-      // their own clocks, and may outvote it.
+      // The previous leader may have chosen that time without hearing from some machines. So vote again: hosts that
+      // received a time vote with it, and the others with their machines' clocks. If the result is earlier, it wins.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;

@@ -112,8 +112,8 @@ export class BootstrapGuard {
 
   /** Returns why the masters must only observe, or "" if they may act. `own` is this leader's lineage and term. */
   whyObserveOnly(db: MasterView, own: Fence): string {
-    // These masters have sent requests only to registered hosts, so an unregistered host must have obeyed other
-    // masters.
+    // These masters have sent requests only to registered hosts. So if an unregistered host reports that it has obeyed
+    // masters, those must have been other masters.
     if (this.isListening) this.#lateRefusal ||= this.#objection((hostId) => !db.hosts.has(hostId));
     else this.stop();
     if (this.#lateRefusal !== "") return this.#lateRefusal;

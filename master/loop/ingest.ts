@@ -94,7 +94,7 @@ export class Ingest {
   readonly #incomplete = new Set<HostId>();
   /**
    * Queue of the reports and deltas that are not processed yet. A host's messages must be processed in the order of
-   * arrival, whatever their size.
+   * arrival, so a small delta must not overtake a large report that takes several steps.
    */
   readonly #waiting: SteppedComputation<void>[] = [];
   /** True if the last report was dropped because too many are waiting. */

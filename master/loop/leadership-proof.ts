@@ -1,8 +1,8 @@
 /**
  * Tracks whether this master may act as the leader. It may act once it has applied everything that was committed before
  * its term. After the process has stalled, another master may lead, so this master may not act until shard 0 has
- * confirmed its leadership again. That confirmation runs on its own timer and does not wait for the next plan: with
- * very many shards a plan takes seconds, and hosts would get no reply to their reports.
+ * confirmed its leadership again. That confirmation runs on its own timer and does not wait for the next plan. With
+ * very many shards a plan takes seconds, and hosts would get no reply to their reports in the meantime.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

@@ -1,7 +1,7 @@
 /**
  * The consistency scrub compares the state hashes of all replicas of a shard at one log index. The shard's leader
  * appends a marker entry to the log, every replica hashes its state at that entry (nodehost/rsm/state-checks.ts), and
- * the master collects the hashes. A replica that differs twice from an agreeing majority is quarantined
+ * the master collects the hashes. A replica that differs from an agreeing majority in two comparisons is quarantined
  * (master/db/update-scrub.ts) and replaced like a lost replica. Without a majority nothing is changed, and an event
  * alerts the operators.
  *
@@ -9,8 +9,9 @@
  * the checksums (nodehost/api/data-reader.ts). A replica that finds damage reports it by itself, and the scrub only
  * lists that replica.
  *
- * The load is limited: two shards at a time, and after each comparison a pause of the same length. Hosts limit the rate
- * of reading themselves. A scrub ends when the master that started it loses the leadership.
+ * The load is limited: the scrub checks two shards at a time, and after each comparison it pauses for as long as the
+ * comparison took. Hosts limit their own rate of reading. A scrub ends when the master that started it loses the
+ * leadership.
  */
 
 import type { Access, ClientAccess } from "../../shared/access/index.js";

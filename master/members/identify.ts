@@ -2,8 +2,8 @@
  * Decides which replica of shard 0 a master process runs: the replica whose data is in its directory, the replica that
  * running masters have added for its address, or, if no master has ever run, its entry in the list of initial masters.
  *
- * Invariants: an empty directory never takes the id of a member that may have voted. It never creates a second shard 0
- * while another one answers (BootstrapGuard detects those that do not answer at this moment).
+ * Invariants: a master with an empty directory never takes the id of a member that may have voted. It never creates a
+ * second shard 0 while another one answers. BootstrapGuard detects masters that do not answer at this moment.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";

@@ -39,8 +39,8 @@ export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
 }
 
 /**
- * True if the host's version is below the current feature level, or too old to work with this version (outside the
- * upgrade window). Its peers refuse it.
+ * True if the highest feature level that the host supports is below the current one, or if the host is too old to work
+ * with this version (outside the upgrade window). Its peers refuse such a host.
  */
 export function isHostTooOld({ db, reports }: FeatureLevelView, hostId: HostId): boolean {
   return (reports.of(hostId)?.featureLevel ?? Number.POSITIVE_INFINITY) < Math.max(db.featureLevel, PEER_LEVEL_MIN);

@@ -5,8 +5,9 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
 /**
- * Maps each silent host without members to the host that now reports from its Raft address. The silent host may be
- * Disconnected as well as Down: a new leading master may never find it Down, because no shard leader tries to reach it.
+ * Maps each silent host without members to the host that now reports from its Raft address. A silent host counts if it
+ * is Disconnected, and not only if it is Down. A new leading master may never find it Down, because the host has no
+ * members, so no shard leader tries to reach it.
  */
 export function findReplacementHosts({ db, detector }: Pick<PlanView, "db" | "detector">): ReadonlyMap<HostId, HostId> {
   const reporting = new Map<string, HostId>();

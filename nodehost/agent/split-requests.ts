@@ -41,8 +41,8 @@ export async function runSplitPhaseRequest(
   const { splitId } = action;
   if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
-  // Freeze before a "retire" too, although the shard was frozen earlier in the split. It may have been recovered from a
-  // lost quorum after the split was published, and may have lost its freeze command in that recovery.
+  // Freeze before a "retire" too, although the shard was frozen earlier in the split. The shard may have been recovered
+  // from a lost quorum after the masters published the split, and may have lost its freeze command in that recovery.
   await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
   if (action.kind !== "retire") return;
@@ -67,8 +67,8 @@ async function start(on: SplitRequestContext, { shardId, replicaId, leadsFirst }
   const { host, apps } = on;
   if (host.machineOf(shardId) === undefined) await host.restartReplica(shardId, replicaId, apps);
   if (!leadsFirst) return;
-  // Campaign until there is a leader. The other members start at about the same time, and a pre-vote that fails before
-  // they run changes nothing.
+  // Campaign repeatedly until there is a leader. The other members start at about the same time, and may not be running
+  // yet. That is harmless, because a failed pre-vote changes nothing.
   await until(on, () => {
     if (host.getLeaderId(shardId) !== undefined) return true;
     host.campaign(shardId);

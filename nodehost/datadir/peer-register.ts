@@ -35,7 +35,7 @@ interface Known {
   readonly hostId: HostId;
   counter: number;
   nonce: string;
-  /** Where this incarnation accepts connections; empty if a version before 0.2 wrote the row. */
+  /** Where this incarnation accepts connections; empty if a Drumline version before 0.2 wrote the row. */
   raftAddress: string;
   /**
    * Nonce of the peer's previous incarnation, if this process has seen that incarnation as well as the current one. It
@@ -48,7 +48,10 @@ interface Known {
    * peer that restarts with a shorter log runs on an outdated copy.
    */
   sequence: number;
-  /** The write that makes `counter` and `nonce` durable. Undefined when it is done, or failed and must be repeated. */
+  /**
+   * The write in flight that makes `counter` and `nonce` durable. Undefined once it has ended. `saved` then says
+   * whether it succeeded, or failed and must be repeated.
+   */
   saving: Promise<void> | undefined;
   saved: boolean;
 }

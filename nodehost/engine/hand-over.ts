@@ -32,8 +32,8 @@ export interface HandoverCause {
   /** The voters that may take over. */
   readonly successors: readonly ReplicaId[];
   /**
-   * If true, the leader steps down when a transfer does not succeed, for example because it has a membership change
-   * left to apply.
+   * If true, the leader steps down when a transfer does not succeed. A transfer can fail, for example, because the
+   * leader has a membership change left to apply.
    */
   readonly stepsDown: boolean;
   /** Completes "the leader …" in the log message. Default: "does not keep up". */
@@ -68,9 +68,9 @@ export class Handovers {
 
   /**
    * Starts trying to transfer the replica's leadership; does nothing unless it leads. Without a `cause`, the reason is
-   * that it has no disk space for its writes. In that case only a client call or an append triggers this method. Idle
-   * shards keep their leaders and stay quiesced, because their elections would use up the last disk space, which the
-   * log reserves for terms and votes.
+   * that it has no disk space for its writes. In that case only a client call or an append triggers this method, so
+   * idle shards keep their leaders and stay quiesced. That is intended: their elections would use up the last disk
+   * space, which the log reserves for terms and votes.
    */
   begin(replica: HandoverReplica, cause?: HandoverCause): void {
     const { raft, electionTimeoutMs } = replica;

@@ -38,7 +38,10 @@ export interface ReloadableReplica {
   readonly snapshotter: Pick<Snapshotter, "reschedule">;
 }
 
-/** Changes all settings or none. Throws DL_ERR_INVALID_CONFIG, which names the field. */
+/**
+ * Applies `changes` to the settings of a running replica, either all of them or none. Throws DL_ERR_INVALID_CONFIG,
+ * which names the field.
+ */
 export function reload(
   replica: ReloadableReplica,
   changes: ReloadableConfig,

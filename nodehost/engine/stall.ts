@@ -32,7 +32,7 @@ export class StallWatch {
   #startMs: TimeMs = Number.NEGATIVE_INFINITY;
   #endMs: TimeMs = Number.NEGATIVE_INFINITY;
   #lostMs = 0;
-  /** The time since the last tick that counts towards election timeouts. */
+  /** How much of the time since the last tick counts towards election timeouts. */
   #countedMs = 0;
 
   constructor(tickMs: number, nowMs: TimeMs) {

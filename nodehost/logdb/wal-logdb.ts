@@ -377,7 +377,8 @@ export class WalLog implements WalLogDb {
           this.#fail(error);
           return;
         }
-        // The disk is full and nothing has changed: an append after the delay tries again.
+        // The disk is full, and no segment was released. Restore the state, so that the first append after the delay
+        // tries again.
         this.#retiring = false;
         this.#retireAfterMs = this.#env.now() + RETIRE_RETRY_MS;
         this.#removedRows.unshift(...removed);
@@ -386,8 +387,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Returns rows for the checkpoint store with the removed replicas and the last durable sequence. So far, these facts
-   * are recorded only in the log's frames. These rows must be durable before old frames are released.
+   * Returns the rows that record the removed replicas and the last durable sequence in the checkpoint store. So far,
+   * these facts are recorded only in the log's frames, so the rows must be durable before old frames are released.
    */
   #takeRows(): { key: string; value: Uint8Array }[] {
     const value = encodeNumberRow(this.#writer.sequence);
@@ -446,7 +447,7 @@ export class WalLog implements WalLogDb {
     this.#start.watch.stop();
     this.#writer.stop();
     const released = this.#release();
-    // After a failure an operation may never settle, so do not wait for it.
+    // After a fatal failure, a file operation may never settle, so do not wait for the release then.
     if (this.#fatal === undefined) await released;
   }
 

@@ -72,7 +72,10 @@ export class PeerFeatureLevels {
     this.#levels.set(target, (build ?? UNREPORTED_BUILD).featureLevel);
   }
 
-  /** Throws DL_ERR_VERSION if the feature level of the peer is too low, and errors of `onPeer`. */
+  /**
+   * Records the peer's feature level from its handshake. Throws DL_ERR_VERSION if that level is too low, and passes on
+   * any error that `onPeer` throws.
+   */
   check({ hostId, raftAddress, build }: HelloWithBuild): void {
     const { version, featureLevel, requiredLevel, startedAtMs }: Omit<PeerBuild, "raftAddress"> = build ?? {
       ...UNREPORTED_BUILD,
@@ -83,7 +86,10 @@ export class PeerFeatureLevels {
     if (!this.mayTalkTo(hostId)) throw this.refusal(raftAddress, build?.version);
   }
 
-  /** `version` is undefined if the peer reports none, like hosts before 0.3. */
+  /**
+   * Builds the error that refuses a peer whose feature level is too low. `version` is undefined if the peer reports
+   * none, like hosts before 0.3.
+   */
   refusal(peer: Target, version?: string): OpError {
     const required = this.#rules.requiredLevel();
     const runs = version === undefined ? "an older version" : `version ${version}`;
@@ -106,7 +112,8 @@ function guarded(transport: Transport, levels: PeerFeatureLevels): Transport {
     start: (handler) => transport.start(guardedHandler(handler, levels)),
     send: (target, message, mayWait) => {
       if (levels.mayTalkTo(target)) transport.send(target, message, mayWait);
-      // Drop the message, but keep connecting, because only a new handshake can show that the peer was upgraded.
+      // The peer's level is too low, so drop the message. Call `beat` to keep connecting, because only a new handshake
+      // can show that the peer was upgraded.
       else transport.beat(target);
     },
     beat: (target) => transport.beat(target),

@@ -40,7 +40,7 @@ export interface Greeting {
 
 /**
  * A handshake message (hello) with the sender's build: its release version and its feature levels. Hosts before 0.3 and
- * masters of 0.1 send none.
+ * masters of 0.1 send no build.
  */
 export interface HelloWithBuild extends Hello {
   readonly build?: HelloBuild | undefined;

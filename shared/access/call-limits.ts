@@ -135,8 +135,8 @@ export class GrpcServerLimiter {
     const bytes = this.#memory.begin(session);
     this.#calls.set(metadata, bytes);
     stream.once("close", () => bytes.end());
-    // A request stream carries many calls, and its handler counts the memory of each. Only single requests are counted
-    // here.
+    // A request stream carries many calls, and its handler counts the memory of each. So only the data of calls with a
+    // single request is counted here.
     if (!requestStream)
       stream.on("data", ({ length }: Buffer) => {
         // grpc-js drops data that arrives after the answer.

@@ -244,7 +244,7 @@ export class BusCore implements Bus {
     const closed = (): Error => new OpError("DL_ERR_CLOSED", "the bus is closed");
     const wasConnected = this.#link !== undefined;
     this.#link = undefined;
-    // Must be set before the calls below, whose callbacks may call `close` again.
+    // `#closing` must be set before the calls below, whose callbacks may call `close` again.
     const { promise, settle } = deferred();
     this.#closing = promise;
     this.#expiry?.cancel();

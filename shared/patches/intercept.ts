@@ -3,8 +3,8 @@
  * do that, because the other listeners would answer too: most WebSocket libraries accept or destroy every upgrade.
  *
  * Invariant: all other requests behave as if nothing were intercepted. So Drumline never leaves an `upgrade` listener
- * on the server. While a server has such a listener, Node emits no `request` for `Upgrade: h2c`, and libraries leave
- * unknown paths to that listener.
+ * on the server, because the mere presence of one changes how other requests are handled. Node then emits no `request`
+ * for `Upgrade: h2c`, and libraries leave unknown paths to that listener.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";

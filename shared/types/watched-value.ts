@@ -10,7 +10,7 @@ export interface WatchedValue<Value> {
 }
 
 /**
- * A watched query returns this exact object to signal that its answer has not changed, so that it need not keep the
- * previous answer.
+ * A watched query returns this exact object to signal that its answer has not changed. The query then need not keep its
+ * previous answer in order to return it again.
  */
 export const UNCHANGED: Uint8Array = new Uint8Array(0);

@@ -85,8 +85,9 @@ function safeNumber(value: bigint): number {
 const verify = protobuf.Reader.prototype.stringVerify;
 
 /**
- * Decodes ASCII strings, such as ids and addresses, in one piece. protobufjs concatenates pieces of eight characters,
- * which stay in memory with the string. That quadruples the string's memory, and masters store millions of ids.
+ * Decodes ASCII strings, such as ids and addresses, in one piece. The decoder of protobufjs instead concatenates pieces
+ * of eight characters, which stay in memory with the string. That would quadruple the string's memory, and masters
+ * store millions of ids.
  */
 function readFlatText(this: Reader): string {
   const before = this.pos;

@@ -61,7 +61,7 @@ function mastersOfDirectory(data: string, configPath: string | undefined): reado
 
 /**
  * Returns the deployment id if the directory belongs to a deployment of several machines, and otherwise undefined. It
- * avoids `readServeFile`, which would load the code of a host.
+ * reads serve.json itself, because importing `readServeFile` would load the code of a host.
  */
 function clusterIdOf(data: string): number | undefined {
   try {

@@ -80,8 +80,8 @@ export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, ro
 }
 
 /**
- * Formats one shard, for example "12 healthy ●1 ○4 ✗5". Numbers are hosts; ● is the leader, ○ a follower, ✗ does not
- * run.
+ * Formats one shard, for example "12 healthy ●1 ○4 ✗5". The first number is the shard id, and the others are hosts: ●
+ * has the leader, ○ a follower, and ✗ a member that does not run.
  */
 function renderShard(shard: ShardLine, paint: Paint): string {
   const members = shard.members.map(({ host, is }) => {

@@ -1,4 +1,7 @@
-/** The process of check-module.ts: loads the module of its argument, and sends what it has found. */
+/**
+ * The child process that check-module.ts starts. It loads the module named in its argument, and sends the result to its
+ * parent.
+ */
 import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import { loadApps } from "../process/apps.js";
 import type { ModuleCheckResult } from "./check-module.js";

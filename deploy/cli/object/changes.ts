@@ -125,7 +125,8 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
         return writer.add(batch);
       },
     }).catch((error) => {
-      // An error of the feed leaves the open file intact. Finish that file first, so that a copy of the archive has it.
+      // An error of the feed leaves the open file intact. So keep the error, and throw it only after that file is
+      // finished below, so that a copy of the archive includes the file.
       if (!isOpError(error)) throw error;
       failure = error;
     });

@@ -1,4 +1,4 @@
-/** Dashboard queries about operations. Steps are structured data, not text. */
+/** Dashboard queries about operations. The steps of an operation are returned as structured data, not as text. */
 import type { Operation } from "../../db/index.js";
 import type { Plan, PlanView } from "../../plan/index.js";
 import type { LeaderState } from "../../views/leader-state.js";

@@ -33,7 +33,10 @@ export interface BlockedHotShard {
   readonly coolerHosts: readonly HostId[];
 }
 
-/** Transfers the leaderships of hot shards. If none can be transferred, returns the hottest shard that is stuck. */
+/**
+ * Transfers the leaderships of hot (CPU-intensive) shards to less busy hosts. If none can be transferred, returns the
+ * hottest shard that is stuck (see `BlockedHotShard`).
+ */
 export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<BlockedHotShard | undefined> {
   const { ctx, cpu, total } = round;
   if (ctx.memory.isCooling(["hotLeaderMoved"], ctx.view.config.calmMs)) return undefined;
@@ -62,8 +65,8 @@ export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<
 
 /**
  * Transfers the hot shard's leadership to `to`, and returns whether it did. If the numbers of leaders would become too
- * uneven, a shard with few requests must move the other way. Without this exchange, a host that is busy with something
- * other than its shards would lose all its leaders.
+ * uneven, the leadership of a shard with few requests must move the other way. Without this exchange, a host that is
+ * busy with something other than its shards would lose all its leaders.
  */
 function transferHotShard(round: LeaderBalancingRun, led: ShardLeadership, to: HostId): boolean {
   const { ctx, total } = round;

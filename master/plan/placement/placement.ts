@@ -1,8 +1,8 @@
 /**
  * Chooses the host for a new replica. Hosts that cannot take the replica are filtered out. The others are ranked by the
  * shard's placement rules, the spread over machines and zones, their free capacity, and their number of replicas
- * (including planned replicas). The seed breaks ties. Every rejected host gets a reason, so that the status
- * "unplaceable" can be explained.
+ * (including planned replicas). Ties are broken randomly, by the plan's seed. Every rejected host gets a reason, so
+ * that the status "unplaceable" can be explained.
  */
 
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -136,8 +136,8 @@ function aversionTo(ctx: PlanContext, { avoid }: PlacementRequest, { hostId }: H
 
 /**
  * Chooses the best of a few random hosts. That is nearly as good as the least loaded of all hosts, and much cheaper
- * after a host failure, when many replicas need a host at the same time. Returns undefined unless the chosen host is
- * ideal (see `Choice`), and the caller then checks all hosts.
+ * after a host failure, when many replicas need a host at the same time. Returns undefined if the best of them is not
+ * ideal (see `Choice`), in which case the caller checks all hosts.
  */
 function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | undefined {
   const some: HostRecord[] = [];

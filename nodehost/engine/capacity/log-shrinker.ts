@@ -68,8 +68,8 @@ export class LogShrinker {
     const isRequested = this.#isRequested && diskBytes > SEGMENTS_MIN * REQUESTED_BYTES;
     this.#isRequested = false;
     const isTight = diskBytes > logRoomBytes && diskBytes > SEGMENTS_MIN * segmentBytes;
-    // While the disk reserve is in use, even a short log is compacted: data that was deleted from an in-memory state
-    // machine frees disk space only with the next snapshot.
+    // While the host is using its disk reserve (space set aside for a full disk), even a short log is compacted. Data
+    // that was deleted from an in-memory state machine frees disk space only with the next snapshot.
     const isShort = isTight || this.#isOnReserve;
     const sequence = logDb.durableSequence();
     const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;

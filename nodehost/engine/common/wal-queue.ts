@@ -207,7 +207,10 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 
 /** Queues the log updates of all replicas of a host, and writes them together, one append at a time. */
 export class WalQueue {
-  /** Admission control for the host's log (log-window.ts). It times entries from `start` until they are durable. */
+  /**
+   * `window` is the admission control for the host's log (log-window.ts). It times entries from the call of `start`
+   * until they are durable. `flushCost` gets the size and duration of each append.
+   */
   readonly flushCost = new FlushCost();
   readonly window = new LogAdmissionWindow("host", this.flushCost);
   readonly #now: () => TimeMs;
@@ -335,8 +338,8 @@ export class WalQueue {
   }
 
   /**
-   * After an append failed because of a full disk: writes the updates without entries (terms, votes, compactions)
-   * alone, because they may fit into the space that the log reserves.
+   * Called after an append has failed because of a full disk. Writes just those updates that have no entries (terms,
+   * votes, compactions), because they may fit into the space that the log reserves.
    */
   #writeSmall(): void {
     const small = new Batch();

@@ -15,7 +15,10 @@ import type { ReplicaPorts } from "../common/ports.js";
 
 const RETRY_MS = 200;
 const RETRY_MAX_MS = 10_000;
-/** Minimum time between two checks. While a host is down, thousands of replicas may wait for its answer. */
+/**
+ * Minimum time between two passes of `tick` over the open checks. A pass can be costly: while a host is down, thousands
+ * of replicas may wait for its answer.
+ */
 const POLL_MS = 50;
 /** A wait longer than this is logged. */
 const LONG_WAIT_MS = 5_000;

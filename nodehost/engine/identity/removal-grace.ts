@@ -46,7 +46,10 @@ export class RemovalGrace {
     this.#ports.wal.start();
   }
 
-  /** Cancels the grace period because the replica stops. It answers and writes nothing any more. */
+  /**
+   * Cancels the grace period because the replica stops. A stopped replica answers nothing and writes nothing, so the
+   * timer must not fence it later.
+   */
   end(): void {
     this.#lingerEnd?.cancel();
     this.#lingerEnd = undefined;

@@ -124,7 +124,8 @@ export class ChildRowFilter {
     for (const [type, set] of this.#indexSets) {
       const { all, kept } = this.#tallyOf(type);
       // Scale `filled` by the child's share of the objects. An estimate is enough, because `filled` only shows the
-      // progress of an index build. It is a fair estimate, because the split is independent of key order.
+      // progress of an index build. The estimate is fair: a build goes through the objects in key order, while a split
+      // divides them by hash, independently of that order.
       const indexes = set.indexes.map((index) => ({
         ...index,
         filled: all === 0 ? 0 : Math.floor((index.filled * kept) / all),

@@ -57,7 +57,10 @@ export function selectGivenUpEffects(
   });
 }
 
-/** Removes given-up effects from their list, and returns their number. All those of a shard fit into one entry. */
+/**
+ * Removes the selected effects from the list of effects that were given up, and returns their number. No paging is
+ * needed, because a shard's whole list fits into one log entry.
+ */
 async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, order);
   if (effects.length > 0 && !order.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
@@ -102,7 +105,8 @@ async function change(
 ): Promise<number> {
   if (tasks.length + keys.length === 0) return 0;
   const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
-  // Effects are removed together with their object. Dropping them first would run the object's `failed` handler.
+  // For "remove", do not drop the effects: they are removed together with their object. Dropping them first would run
+  // the object's `failed` handler.
   const dropped = action === "remove" ? tasks.filter((task) => !isEffectOrResult(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
@@ -110,7 +114,10 @@ async function change(
   return action === "retry" ? tasks.length : tasks.length - missed;
 }
 
-/** True if the task matches the name, or no name is given. An effect's name matches its `run`, `done` and `failed`. */
+/**
+ * True if the task matches the name, or no name is given. The name of an effect matches the tasks of all its parts:
+ * `run`, `done` and `failed`.
+ */
 export function matchesTaskName(task: Task, name: string | undefined): boolean {
   return (
     name === undefined ||

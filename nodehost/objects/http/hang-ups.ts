@@ -21,8 +21,8 @@ const FORGET_MS = 5_000;
 /** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /**
- * How long an inferred timeout is used. It must expire, because the callers may have changed, and that cannot be
- * observed while it applies: calls then end before their callers would disconnect.
+ * How long an inferred timeout is used. It must expire, because the callers may have become more patient. Such a change
+ * cannot be observed while the timeout applies, because calls then end before their callers would disconnect.
  */
 const LEARNED_MS = 60_000;
 /**

@@ -40,7 +40,10 @@ export interface CollectionRunContext {
   readonly draft: Encoding["draft"];
   /** The feature level of the shard. */
   readonly level: number;
-  /** Throws if the run has ended, or if it `writes` and must not. `what` names the method of the collection. */
+  /**
+   * Throws if the run has ended, or if `writes` is true and the run may not write. `what` names the method of the
+   * collection.
+   */
   check(what: string, writes: boolean): void;
 }
 
@@ -101,7 +104,8 @@ class OpenCollection implements Collection {
 
   append(value: unknown): number {
     const what = this.#begin("append", true);
-    // Encoding may run code of the application, so the key is chosen afterwards.
+    // Encoding may run code of the application, such as a getter, which could itself append a row. So the key is chosen
+    // afterwards.
     const row = this.#encoded(value, what);
     const key = this.#owner.rows.head(this.#name).last + 1;
     if (!Number.isSafeInteger(key)) throw new Mistake(`${what} has no key left after ${key - 1}`);

@@ -6,8 +6,8 @@ import type { RunResult } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 
 /**
- * The bytes that a deleting command may still add to its state and timers, such as a counter and the time of its next
- * run.
+ * The bytes that a deleting command may still add to its state and timers. For example, a cleanup command may update a
+ * counter and set the time of its next run.
  */
 const BOOKKEEPING_BYTES = 256;
 

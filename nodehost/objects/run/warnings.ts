@@ -41,7 +41,7 @@ export interface UsedCollection {
 
 type Callee = (...args: never) => unknown;
 
-/** Warns about calls of a collection that are valid and probably mistakes (shared/objects/call-warnings.ts). */
+/** Warns about calls of a collection that are valid, but probably mistakes (shared/objects/call-warnings.ts). */
 export class CollectionWarnings {
   readonly #given = new CallWarnings();
   readonly #logger: Logger;

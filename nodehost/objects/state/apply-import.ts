@@ -91,7 +91,8 @@ export function applyImport(
     const rule = rules[results.length];
     if (rule === undefined) {
       // This last outcome carries the import call itself, whose stored answer is the list of results. The results are
-      // known only now, because a command may have changed an object since the entry was proposed.
+      // filled in here, and not by the proposer, because a command may have changed an object since the entry was
+      // proposed.
       const value = latin1Of(encodeValue(Uint8Array.from(results), "import"));
       return write({ ...outcome, calls: outcome.calls.map((call) => ({ ...call, value })) });
     }
@@ -208,7 +209,10 @@ export function countTimers(state: Readable, object: ObjectName): number {
   return alarms + tasks.ownedBy(incarnation).filter(isTimer).length + data.timers.labelsOf(incarnation).length;
 }
 
-/** Counts the replies to an object's `ask` messages that have not run yet, whether or not they have arrived. */
+/**
+ * Counts the replies that an object still has to process for its `ask` messages, whether or not those replies have
+ * arrived.
+ */
 export function countAwaitedReplies(state: Readable, object: ObjectName): number {
   const incarnation = incarnationOf(state, object);
   const arrived = state.tasks.ownedBy(incarnation).filter(({ kind }) => kind === TaskKind.Reply);

@@ -61,7 +61,8 @@ export class GivenUpEffects {
 
   add({ id, type, key, name, args, label, attempts = 0 }: Unfinished, failure: FinalFailure): void {
     this.expire(failure.timeMs);
-    // The number must follow from the stored effects alone, because a snapshot has nothing else.
+    // Derive the number from the stored effects, and not from a counter. A snapshot contains only the effects, and a
+    // replica that has restored it must choose the same number.
     const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
     this.#put({ number, id, type, key, name, args, label, attempts, ...failure });
     while (this.#all.size > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);

@@ -178,6 +178,7 @@ export function readHead(r: ValueReader): HeadView {
   };
 }
 
+/** Reads one row from a snapshot frame. Its value stays encoded, as a string with one character per byte. */
 export function readRow(r: ValueReader): Entry<string> {
   return { prefix: r.text(), key: r.text(), value: r.latin1() };
 }

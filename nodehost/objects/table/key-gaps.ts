@@ -20,11 +20,15 @@ export interface KeySource {
   isHidden(key: string): boolean;
 }
 
+/** Remembers the runs of hidden (deleted) keys in a `KeySource` as gaps, so that later scans can skip them. */
 export class KeyGaps {
   #starts = new SortedKeys();
   readonly #ends = new Map<string, string>();
 
-  /** The keys of the range that are not hidden, without those in gaps. */
+  /**
+   * Yields the keys of the range that are not hidden. It skips the known gaps (runs of hidden keys) without reading
+   * them.
+   */
   *scan(source: KeySource, range: KeyRange): Generator<string> {
     // A gap is a remembered run of hidden (deleted) keys. If the range starts with hidden keys, extend their gap back
     // to the bound at which the scan starts. The next scan from that bound can then skip the gap before it reads

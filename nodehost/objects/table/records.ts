@@ -45,6 +45,7 @@ export interface StoredRecord {
   readonly body: Uint8Array;
 }
 
+/** Encodes a table number, a prefix and a key into the name of a record. The format is at the top of this file. */
 export function encodeRecordName(table: number, prefix: string, key: string): Buffer {
   const bytes = Buffer.allocUnsafe(2 + 3 * (prefix.length + key.length));
   bytes[0] = table;

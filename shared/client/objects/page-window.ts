@@ -113,7 +113,7 @@ export class RowPagePrefetcher<Page extends RowPage> {
     // tell the reader an outdated last key.
     if (page.upTo >= page.last) this.#ahead = [];
     const stride = Math.ceil(STRIDE * Math.min(...this.#spans));
-    // The page that the reader has now counts towards the window.
+    // Prefetch one page fewer than the window allows, because the page that the reader is getting counts towards it.
     while (this.#ahead.length < this.#window.size - 1) {
       const previous = this.#ahead.at(-1);
       const from = previous === undefined ? page.upTo : Math.max(page.upTo, previous.after + stride);

@@ -252,8 +252,8 @@ export class RowImport {
   }
 
   /**
-   * Call it at the end of the input. Throws if it had rows that no record with their object's state has followed.
-   * `hasCome` only chooses the error's advice: it says whether that record was earlier in the input.
+   * Call it at the end of the input. Throws if rows are left over, because no record with their object's state has
+   * followed them. `hasCome` only chooses the error's advice: it says whether that record came earlier in the input.
    */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, collections] of this.#ahead) {

@@ -155,8 +155,8 @@ export class ConnectionAuthenticator {
       const caller = await new Promise((resolve, reject) => {
         const timer = env.timers.after(AUTHENTICATE_MS, () => reject(new Error(`no answer in ${AUTHENTICATE_MS} ms`)));
         cancel = () => timer.cancel();
-        // Middleware caches the session on the request. Each check gets a fresh view of the request, and so looks the
-        // session up again.
+        // Middleware caches the session on the request. `Object.create` gives each check a fresh view of the request,
+        // which receives that cache instead. So the next check looks the session up again.
         Promise.resolve(settings.authenticate(Object.create(request))).then(resolve, reject);
       });
       if (caller === undefined || caller === null || caller === false || caller === "") return "login";

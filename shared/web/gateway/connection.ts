@@ -40,8 +40,8 @@ const CLOSING_MS = 1_000;
 /** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
 const BURST_SECONDS = 5;
 /**
- * Acknowledgments below this size are exempt from the rate limit. A larger acknowledgment must have been padded, and is
- * counted.
+ * Acknowledgments below this size are exempt from the rate limit. A real one is never larger, so a larger
+ * acknowledgment must have been padded by the client, and is counted.
  */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
@@ -72,7 +72,7 @@ export class Connection {
   /** The most recent unanswered call to each object. The next call to that object waits for it. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
-  /** Size of the failure replies to watches and `follow` that wait in the sender. */
+  /** Total size of the failure replies that are queued in the sender for watches and `follow` loops. */
   #failureBytes = 0;
   readonly #link: ClientLink;
   /**
