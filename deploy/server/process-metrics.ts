@@ -25,8 +25,10 @@ export class ProcessMetrics extends TextMetrics {
 
 /**
  * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This function replaces
- * a lag gauge by a new gauge that subtracts the interval. The original gauge is updated by the `collect` of another
- * prom-client gauge. The new gauge is registered last, so it is collected after that update.
+ * a lag gauge by a new gauge that subtracts that interval from the original's value.
+ *
+ * The original gauge keeps being updated after its removal from the registry, because the `collect` of another
+ * prom-client gauge sets it. The new gauge is registered last, so it is collected after that update.
  */
 function subtractInterval(registry: Registry, figure: string): void {
   const name = `nodejs_eventloop_lag_${figure}_seconds`;

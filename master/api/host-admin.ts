@@ -40,7 +40,7 @@ interface HostStateRequest extends Audit {
 interface HostChange {
   readonly commands: readonly Command[];
   readonly plan: readonly string[];
-  /** The risk because of which the request is refused, unless it is forced. Empty if the request is safe. */
+  /** Describes the risk that causes the request to be refused unless it is forced. Empty if the request is safe. */
   readonly against: string;
 }
 

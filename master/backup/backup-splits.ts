@@ -46,10 +46,12 @@ export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: Bac
 }
 
 /**
- * Throws DL_ERR_REJECTED if this shard was split after the backup (a parent), or was created by such a split (a child).
- * A parent that is restored with its objects would accept commands for the same keys as its children. `childrenOf` has
- * the children of each shard that a split has retired by now, and `retired` lists the shards that were already retired
- * in the backup.
+ * Checks that a shard can be restored from a backup. Throws DL_ERR_REJECTED if the shard is the parent or a child of a
+ * split that happened after the backup. A parent that is restored with its objects would accept commands for the same
+ * keys as its children.
+ *
+ * `childrenOf` has the children of each shard that a split has retired by now. `retired` lists the shards that were
+ * already retired in the backup.
  */
 export function checkNotSplitSince(
   shardId: ShardId,

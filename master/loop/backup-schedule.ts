@@ -120,22 +120,27 @@ export class BackupSchedule {
     if (isMissed && !this.#canMakeUp(view, nowMs)) return;
     await this.#save(isBegun ? { doneUntilMs: nowMs, isBegun: false } : { doneUntilMs, isBegun: true });
     if (isMissed) this.#env.logger.info({ dueAtMs }, "a scheduled backup was missed, and is made now");
-    // An operator has started a backup in the meantime. The next poll waits for it.
+    // If an operator has started a backup during the write above, restore the previous record. The next poll waits for
+    // that backup.
     if (backups.isBusy) return await this.#save({ doneUntilMs, isBegun });
     await this.#backUp();
     const endMs = this.#nowMs();
     if (nextCronTime(this.expression, nowMs) <= endMs) {
       this.#env.logger.warn({ tookMs: endMs - nowMs }, "a scheduled backup is skipped, because the last one still ran");
     }
-    // If this master has lost the leadership, the backup may have failed for that reason, so the next leader decides.
+    // Record the backup as done only if this master still leads (it has a `fence`). Otherwise the backup may have
+    // failed because the leadership was lost, so the next leader decides whether to repeat it.
     if (loop.fence !== undefined) await this.#finish(endMs);
   }
 
   /**
-   * True if a missed backup may be made now. That is not allowed after shard 0 was rebuilt from a backup, until an
-   * operator has confirmed the result. The masters may not know all shards yet. Also, a new backup makes retention
-   * delete old ones, which could include the backup that is being restored. In all other cases the backup waits until
-   * every shard has a leader, for at most `SHARDS_WAIT_MS`.
+   * True if a missed backup may be made now.
+   *
+   * After shard 0 was rebuilt from a backup, that is not allowed until an operator has confirmed the result, for two
+   * reasons. The masters may not know all shards yet. Also, a new backup makes retention delete old ones, which could
+   * include the backup that is being restored.
+   *
+   * In all other cases the backup waits until every shard has a leader, for at most `SHARDS_WAIT_MS`.
    */
   #canMakeUp({ db, reports, detector, masterLineage }: PlanView, nowMs: number): boolean {
     if (masterLineage > db.confirmedLineage) return false;

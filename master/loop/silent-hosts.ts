@@ -71,8 +71,8 @@ export class SilentHostProber {
   }
 
   /**
-   * Probes the silent hosts that are due for a probe. A host without members is probed only if it is Down and
-   * `removeDownAfter` is set. The leader must call this in each cycle.
+   * Probes the silent hosts that are due for a probe. A host on which no shard has a member is probed only if the host
+   * is Down and `removeDownAfter` is set. The leading master must call this in each cycle.
    */
   poll(view: PlanView | undefined): void {
     if (view === undefined) return;

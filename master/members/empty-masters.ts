@@ -72,7 +72,10 @@ export function nextEmptyMasterStep(
   return { kind: "begin", replacement: { raftAddress, oldId, newId, lineage } };
 }
 
-/** Replaces a master that has lost its data, and now waits at its address with an empty directory, by a new member. */
+/**
+ * Replaces a master that has lost its data by a new member. Such a master waits at its old address with an empty
+ * directory.
+ */
 export class EmptyMasterReplacer {
   readonly #options: EmptyMasterReplacerOptions;
   /** For each voter's address: when a master with an empty directory last asked to be replaced there. */
@@ -125,7 +128,8 @@ export class EmptyMasterReplacer {
 
   /** On the leader: makes the changes that are due. A failure is retried in the next cycle. */
   async advance(): Promise<void> {
-    // The steps follow each other without a pause. Otherwise a spare could be added for the same master in between.
+    // Run the steps one after the other, without a pause. Otherwise a spare master could be added in between, to
+    // replace the same lost master.
     for (let step = this.#nextStep(); step !== undefined && this.#whyNot() === ""; step = this.#nextStep()) {
       try {
         await this.#carryOut(step);

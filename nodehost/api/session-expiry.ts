@@ -31,7 +31,7 @@ export class SessionExpiry {
   readonly #expired: { add(value?: number): void };
   /** The last index of each replica's log at the time when the ages of its sessions were last increased. */
   readonly #agedAt = new WeakMap<Replica, Index>();
-  /** Leaders that may have expired sessions. Not empty exactly while `#closeDue` runs. */
+  /** Leaders that may have expired sessions. The set is non-empty if and only if `#closeDue` is running. */
   readonly #due = new Set<Replica>();
 
   /** A `timeoutMs` of 0 turns expiry off. */

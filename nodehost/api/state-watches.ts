@@ -43,8 +43,9 @@ const PAUSE_MS = 0.1;
 const COSTLY_MS = 0.5;
 /**
  * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
- * multiple is `perWatch` times the number of such watches. It is limited to `max`, so that many watches do not lag on
- * an idle host.
+ * multiple is `perWatch` times the number of watches that pause in this way, including this one. For example, if two
+ * others are pausing, a wasted query of 1 ms is followed by a pause of 27 ms. The multiple is limited to `max`, so that
+ * many watches do not lag on an idle host.
  */
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /**

@@ -20,10 +20,12 @@ export interface IncomingSnapshot {
 }
 
 /**
- * Receives a snapshot, and resolves when it is durable or turns out not to be needed. An interrupted transfer resumes
- * where it stopped, if the sender still has the same file. The stream of an on-disk state machine starts again, because
- * the sender no longer has the state from which it was made. A complete file that the core does not install is removed
- * with the next snapshot, or at the next start.
+ * Receives a snapshot, and resolves when it is durable or turns out not to be needed.
+ *
+ * An interrupted transfer resumes where it stopped, if the sender still has the same file. A snapshot that an on-disk
+ * state machine streams must start again, because the sender no longer has the state from which the stream was made.
+ *
+ * A complete file that the Raft core does not install is removed with the next snapshot, or at the next start.
  */
 export async function receiveIncomingSnapshot(
   replica: Replica | undefined,

@@ -1,8 +1,10 @@
 /**
  * Forwards proposals, reads and session calls for shards without a local replica to a host that has a replica, so that
  * clients need no routing. The masters' registry says which hosts these are. Without the registry, the caller gets this
- * host's own error. A call of an object is forwarded only to the host that the caller names, because the caller counts
- * how many hosts a command may have crashed, and so must choose each host itself.
+ * host's own error.
+ *
+ * A call of an object is forwarded only to the host that the caller names. An object's command can crash the host that
+ * runs it, and the caller counts how many hosts a command may have crashed. So the caller must choose each host itself.
  *
  * Invariants:
  * - A call is forwarded by one host only: a forwarded call has FORWARDED_METADATA_KEY, and is never forwarded again.
@@ -75,8 +77,8 @@ export class Forwarder {
   readonly #links = new Map<string, HostLink>();
   readonly #ranking: HostRanking;
   /**
-   * The links to other hosts whose calls carry the original caller's name. They are keyed by the metadata of the
-   * caller's stream or watch, then by the target address. Their streams close when idle.
+   * The links to other hosts for forwarded calls that carry the original caller's name. They are keyed by the metadata
+   * of the caller's stream or watch, then by the target address. The streams of these links close when idle.
    */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;

@@ -101,7 +101,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     return this.#services?.apiAddress ?? "";
   }
 
-  /** Serves an API call stream from a client in this process, unless the API is off or needs certificates. @internal */
+  /**
+   * A function that serves an API call stream from a client in this process. Undefined if the API is off or needs
+   * certificates. @internal
+   */
   get serveLocal(): Services["serveLocal"] {
     return this.#services?.serveLocal;
   }

@@ -22,8 +22,9 @@ export interface Instance {
    * Opens the NodeHost of this instance. `options` are those of the first instance. Each further instance gets
    * directories of its own below `instances` in `dataDir` and `walDir`, and ports that are 10 higher than those of the
    * previous instance. The label `machine` defaults to the host name in `raftAddress`. A label `name` is numbered.
-   * Rejects as `NodeHost.open` does, and with DL_ERR_INVALID_CONFIG if `options` have a `hostId` or if further
-   * instances have data in `dataDir`.
+   *
+   * Rejects as `NodeHost.open` does. Also rejects with DL_ERR_INVALID_CONFIG if `options` have a `hostId`, or if an
+   * instance with a number above `count` has data in `dataDir`.
    */
   openHost(options: NodeHostOptions): Promise<NodeHost>;
 }

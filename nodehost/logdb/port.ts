@@ -2,11 +2,13 @@
  * The durable log of a host: entries, hard state, snapshot record and bootstrap record of each of its replicas.
  *
  * Everything in one `append` call is durable, all or nothing, when its promise resolves. The engine has one append in
- * flight and merges what arrives meanwhile. If a write fails, or does not settle within LIMITS.walWriteDeadlineMs of
- * the time in which the process could run, durability can no longer be guaranteed: `onFatal` is called once, every
- * later call rejects with the same FatalStorageError, and the host must stop, because a retried fsync loses data
- * silently. The only exception is a full disk that is detected before anything is written: the append fails with
- * DL_ERR_DISK_FULL, and the log stays usable.
+ * flight and merges what arrives meanwhile.
+ *
+ * Durability can no longer be guaranteed if a write fails, or does not settle within LIMITS.walWriteDeadlineMs. Only
+ * time in which the process could run counts towards that deadline. `onFatal` is then called once, every later call
+ * rejects with the same FatalStorageError, and the host must stop, because a retried fsync loses data silently. The
+ * only exception is a full disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL,
+ * and the log stays usable.
  *
  * Every implementation must pass `suite.ts`.
  */
@@ -82,8 +84,8 @@ export interface Recovery {
   /** The highest sequence number that recovery found. Each write to the write-ahead log (WAL) has such a number. */
   readonly walSequence: number;
   /**
-   * Set if lost records may have belonged to replicas that are not listed: an unlisted replica may have run here before
-   * and must not be treated as new. Says what is lost.
+   * Set if the log has lost records that may have belonged to replicas that `list` does not return. Such an unlisted
+   * replica may have run here before, and must not be treated as new. The string says what is lost.
    */
   readonly incomplete?: string;
 }

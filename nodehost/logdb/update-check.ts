@@ -64,7 +64,8 @@ function checkSnapshot(plan: ProjectedLogState, update: LogUpdate, log: TermLook
     return;
   }
   const held = termInUpdate(update, meta.index) ?? log?.term(meta.index);
-  // A snapshot without reset is only recorded, so its entry may be in this same update.
+  // Without `reset`, the snapshot is only recorded and the log is kept, so the log must have the entry at the
+  // snapshot's index. That entry may be appended by this same update.
   const last = Math.max(plan.last, update.blocks?.at(-1)?.last ?? 0);
   if (meta.index < plan.first - 1 || meta.index > last || (held !== undefined && held !== meta.term)) {
     const holds = `the log holds [${plan.first}, ${plan.last}], term ${held ?? "unknown"} there`;

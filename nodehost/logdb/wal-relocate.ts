@@ -28,7 +28,10 @@ import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.
 
 /** Maximum size of the blocks in one record. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
-/** Moves are not rate-limited if the log exceeds the threshold (`above`) by more than this many segments. */
+/**
+ * Blocks are moved once the log has more than `above` segments (see `RelocatorPorts`). Moves are not rate-limited if
+ * the log exceeds that threshold by more than this many segments.
+ */
 const HURRY_SEGMENTS = 2;
 /**
  * A segment counts as shrinking if it has lost at least this fraction of its live bytes (blocks whose entries are still
@@ -142,7 +145,10 @@ export class Relocator {
     return this.#hasStoppedShrinking(oldest) ? oldest : undefined;
   }
 
-  /** True if moving the blocks of some of the oldest segments would free at least this fraction of those segments. */
+  /**
+   * True if, for some n, moving the live blocks out of the n oldest segments would free at least the fraction `part` of
+   * the total size of those segments. The current segment is never among them.
+   */
   #gains(part: number): boolean {
     const current = this.#ports.current();
     let bytes = 0;

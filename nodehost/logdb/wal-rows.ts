@@ -32,7 +32,7 @@ export function encodeNumberRow(value: number): Uint8Array {
   return new ByteWriter(8).u64(value).finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes the value of a row that holds one number. Throws MalformedError. */
 export function readNumberRow(bytes: Uint8Array): number {
   const r = new ByteReader(bytes);
   const value = r.u64();
@@ -40,7 +40,7 @@ export function readNumberRow(bytes: Uint8Array): number {
   return value;
 }
 
-/** Version of the log in the format row; frame headers have a version of their own. */
+/** The log's format version, which is stored in `FORMAT_ROW`. Frame headers have a version of their own. */
 const LOG_FORMAT_VERSION = 2;
 
 /** Encodes the value of `FORMAT_ROW`. */
@@ -48,7 +48,10 @@ export function encodeFormatRow(dataSetId: DataSetId): Uint8Array {
   return new ByteWriter(64).u32(LOG_FORMAT_VERSION).text(dataSetId).finish();
 }
 
-/** Throws MalformedError, and DL_ERR_VERSION for the log of another version. */
+/**
+ * Decodes the value of `FORMAT_ROW`. Throws MalformedError if the bytes are invalid, and DL_ERR_VERSION if the log has
+ * another format version.
+ */
 export function readFormatRow(bytes: Uint8Array): { readonly version: number; readonly dataSetId: DataSetId } {
   const r = new ByteReader(bytes);
   const version = r.u32();

@@ -119,8 +119,8 @@ export class SegmentSet {
   }
 
   /**
-   * Opens the listed files during recovery, and removes unlisted ones. DL_ERR_LOGDB_CORRUPT if an unlisted file newer
-   * than the list contains frames: then the list is outdated, and the file must not be lost.
+   * Opens the listed files during recovery, and removes unlisted ones. Rejects with DL_ERR_LOGDB_CORRUPT if an unlisted
+   * file is newer than the list and contains frames. The list is then outdated, and the file must not be lost.
    */
   async openListed(list: SegmentList): Promise<void> {
     const { files, walDir, watch } = this.#options;
@@ -331,7 +331,10 @@ export class SegmentSet {
   }
 }
 
-/** Describes a segment without live entries. */
+/**
+ * Builds the in-memory `Segment` for a segment file. It starts without live entries, and is marked as damaged if there
+ * is no `handle`.
+ */
 export function describeSegment(
   owner: { readonly crc32: Crc32; readonly dataSetId: DataSetId },
   record: SegmentRecord,
@@ -402,7 +405,9 @@ async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promis
 }
 
 /**
- * Returns how many zeros to write in the next step. `filled` is the bytes that the log wrote during the previous step.
+ * Returns how many zero bytes to write to the new segment in the next step of `writeZeros`. `zerosLeft` is what remains
+ * to be zeroed, and `roomLeft` is the free space in the current segment. `filled` is the number of bytes that the log
+ * wrote to the current segment during the previous step.
  */
 export function zeroFillStepBytes(now: {
   readonly zerosLeft: number;

@@ -19,6 +19,7 @@ import {
 } from "./snapshot-format.js";
 import type { SnapshotSink } from "./state-machine.js";
 
+/** Encodes a snapshot file, and passes it to `output` piece by piece. */
 export class SnapshotWriter implements SnapshotSink {
   readonly #crc32: Crc32;
   readonly #output: (bytes: Uint8Array) => Promise<void>;
@@ -50,7 +51,8 @@ export class SnapshotWriter implements SnapshotSink {
   /** Adds payload. The buffer may be reused when the promise resolves. */
   async write(given: BytesInput): Promise<void> {
     const bytes = inputBytes(given, "what the machine writes");
-    // There is one block buffer. A write during an output, or after a failed one, would corrupt the file.
+    // There is only one block buffer. A write while `#output` is in flight, or after `#output` has failed, would
+    // corrupt the file.
     if (this.#busy) throw new Error("snapshot sink: await each write before the next one");
     if (this.#failed) throw new Error("snapshot sink: an earlier write failed");
     this.#busy = true;

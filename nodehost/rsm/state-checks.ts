@@ -20,9 +20,12 @@ const KEPT_MAX = 4;
 const ERROR_LENGTH_MAX = 400;
 
 /**
- * The state hash of a replica at the entry that `markState` has appended. `pending`: the entry is not applied yet.
- * `passed`: there is no hash, because a snapshot skipped the index, the entry is not from `markState`, or its hash was
- * dropped. `unhashed`: the state machine has no hash.
+ * The state hash of a replica at the entry that `markState` has appended. `state` says whether there is a hash:
+ * - `pending`: the entry is not applied yet.
+ * - `passed`: there is no hash, because a snapshot skipped the index, the entry is not from `markState`, or its hash
+ *   was dropped.
+ * - `unhashed`: the state machine has no hash.
+ * - `hashed`: `hash` is valid.
  */
 export type StateAt = {
   readonly state: "pending" | "passed" | "unhashed" | "hashed";

@@ -43,6 +43,7 @@ export interface HeaderAndSessions {
   readonly sessions: Uint8Array;
 }
 
+/** Reads a snapshot that is stored on this host's disk, for example to restore it or to send it to a peer. */
 export class StoredSnapshot {
   readonly #place: StoredSnapshotLocation;
   readonly #file: string;
@@ -52,7 +53,10 @@ export class StoredSnapshot {
     this.#file = `${place.directory}/${SNAPSHOT_FILE_NAME}`;
   }
 
-  /** Reads header and session area, and no more of the payload than their chunks contain. */
+  /**
+   * Reads the header and the session table. It reads none of the payload, except what lies in the same chunks of the
+   * file.
+   */
   async head(): Promise<HeaderAndSessions> {
     const file = this.#file;
     let header: SnapshotHeader | undefined;

@@ -218,7 +218,10 @@ class Check {
     await twin.close();
   }
 
-  /** Recovers a replica that has applied `after` commands, whose state the snapshot must replace. */
+  /**
+   * Checks a restore: a replica first applies `after` commands, and then recovers from the snapshot `saved`, which must
+   * replace the state that those commands have left.
+   */
   async #recovered(
     { at, hash, saved }: Moment,
     { after, chunkBytes }: { readonly after: number; readonly chunkBytes: number },
@@ -244,7 +247,10 @@ class Check {
     await replica.close();
   }
 
-  /** A snapshot must contain the prepared state, even if it is saved after further updates. */
+  /**
+   * Checks that a snapshot contains the state at the time of `prepareSnapshot`, even if it is saved after further
+   * updates.
+   */
   async #pointInTime(half: number, halfHash: string | undefined): Promise<void> {
     if (this.#app.kind === "memory") return;
     const writer = await this.#replica("point-in-time", 4);

@@ -34,8 +34,9 @@ export function parseJson(text: string, depthMax: number): unknown {
 }
 
 /**
- * Counts the property names in valid JSON. `JSON.parse` returns fewer properties exactly if a name is duplicated. Returns
- * undefined if the text is nested too deeply, or has a number that would be rounded.
+ * Counts the property names in valid JSON, in order to detect duplicates: the result of `JSON.parse` has fewer
+ * properties than this count if and only if a name is duplicated. Returns undefined if the text is nested too deeply,
+ * or has a number that would be rounded.
  */
 function countNames(text: string, depthMax: number): number | undefined {
   let [names, depth] = [0, 0];

@@ -39,7 +39,7 @@ export function createFallbackLogger(
     [FALLBACK]: true,
     warn(fields, message) {
       if ("runMs" in fields) {
-        // A slow call has not failed, so its key is omitted: keys are often email addresses.
+        // Keys are often email addresses. A call that is only slow has not failed, so its key is not printed.
         if (Number(fields.runMs) >= HARMFUL_RUN_MS) print({ ...common, ...fields, key: undefined }, message);
       } else if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
     },

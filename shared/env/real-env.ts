@@ -8,6 +8,9 @@ import { createPlainEnv } from "./plain-env.js";
 
 export { sleep } from "./plain-env.js";
 
+/**
+ * Creates the `Env` for a real Node process, as opposed to a simulation. By default it discards log lines and metrics.
+ */
 export function createRealEnv(options: { readonly logger?: Logger; readonly metrics?: Metrics } = {}): Env {
   return {
     ...createPlainEnv(),

@@ -71,7 +71,8 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
     this.#hasNews = !isCurrent;
     const skipped = this.#skipped;
     this.#skipped = 0;
-    // The reader's copy is complete only when it has received everything.
+    // The registry may be complete while changes are still queued for this reader. The reader's copy is complete only
+    // when it has also received all of those.
     const status = { isCurrent, isComplete: isCurrent && isComplete, skipped };
     const creating = creatingKeyspaces.length > 0 && { creatingKeyspaces };
     const chosen = defaultKeyspace !== undefined && { defaultKeyspace };

@@ -55,7 +55,10 @@ export function isSameOutsideChecksums(was: ClusterInfo, row: ClusterInfo): bool
   );
 }
 
-/** True if the loads in two rows are equal. Hosts only change them when they differ noticeably. */
+/**
+ * True if the loads in two rows of a host's reports are equal. An exact comparison is enough, because a host changes
+ * the reported load only when the measured load differs noticeably.
+ */
 export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): boolean {
   return (
     was === load ||
@@ -72,8 +75,8 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
 }
 
 /**
- * True if the replica has a leader, or if the end of its log is unchanged. The end of the log matters only without a
- * leader, when it decides which replica could continue alone.
+ * True if the replica has a leader, or if the end of its log is unchanged. The end of the log matters only while the
+ * shard has no leader: the log ends then decide which replica could continue the shard alone.
  */
 function isSameEnd(was: ClusterInfo, row: ClusterInfo): boolean {
   return row.leaderId !== 0 || (was.logEnd?.index === row.logEnd?.index && was.logEnd?.term === row.logEnd?.term);

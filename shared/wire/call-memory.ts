@@ -76,8 +76,9 @@ export class CallMemory {
   }
 
   /**
-   * True if the connection's unread answers already exceed its share of the memory. The new answer, of size `bytes`, is
-   * added to them only if all memory is used. This check is lenient because dropping a finished answer is worse than
+   * True if the connection's unread answers already exceed its share of the memory, which is the memory that is still
+   * free, but at least `connectionCallBytesMin`. The new answer, of size `bytes`, counts among the unread answers only
+   * if the process is over its total limit. This check is lenient because dropping a finished answer is worse than
    * refusing a call. Only CallMemoryAccount may call this.
    */
   isFull(connection: Connection, bytes: number): boolean {

@@ -54,8 +54,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${why}`, { cause: error });
   }
   const exported = exportsOf(namespace);
-  // Decide where to look for the app's name. If the named exports include `app` or an object definition, only they
-  // count, because the default export may then use its member `app` for something else.
+  // Decide where to look for the app's name. If the named exports include `app` or an object definition, look only at
+  // the named exports, because the default export may then use its member `app` for something else.
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);

@@ -80,9 +80,12 @@ export class LeaderTally {
   }
 
   /**
-   * Returns a threshold: moving a leader from `from` to any host with a lower count does not make the tally less even.
-   * That is the case if the receiver has fewer leaders than `from`. It is also the case if both hosts stay within a
-   * fixed band around the mean. The band is as wide as the tolerance.
+   * Returns a threshold: moving a leader from `from` to any host whose leader count is below the threshold does not
+   * make the tally less even. A move is harmless in two cases. Either the receiver has fewer leaders than `from`, or
+   * both hosts stay within a fixed band around the mean, which is as wide as the tolerance.
+   *
+   * For example, with a mean of 40 and a tolerance of 4 the band is 38 to 42. If `from` has 39 leaders, the threshold
+   * is 42.
    */
   harmlessBelow(from: HostId): number {
     const bandStart = Math.round(this.mean - this.tolerance / 2);

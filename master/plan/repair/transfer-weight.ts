@@ -23,15 +23,19 @@ function hasDefaultCopyLimits({ repairsMax, repairsPerHostMax }: MasterLimits): 
   return repairsMax === DEFAULT_LIMITS.repairsMax && repairsPerHostMax === DEFAULT_LIMITS.repairsPerHostMax;
 }
 
-/** Returns a fraction for a shard that is known to be small, and 1 otherwise. */
+/**
+ * Returns how much a repair of this shard counts against the limits on concurrent repairs: a fraction for a shard that
+ * is known to be small, and 1 otherwise.
+ */
 export function transferWeight({ db, reports }: PlanView, shardId: ShardId): number {
   const leader = hasDefaultCopyLimits(db.limits) ? reports.lastLeaderOf(shardId)?.info : undefined;
   if (leader === undefined) return 1;
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, logBytes = 0 } = leader.load ?? {};
   // Only shards of objects (which report `split`) always know their size. For other shards, 0 means not measured yet.
   if (sizeBytes === 0 && leader.split === undefined) return 1;
-  // The size may be that of an old snapshot, while the heap shows what has been written since. A tiny state can
-  // also have megabytes of log, for example a counter that is incremented often.
+  // Take the largest measure, because `sizeBytes` alone can be too low. It may be the size of an old snapshot, while
+  // the heap shows what has been written since. A tiny state can also have megabytes of log, for example a counter that
+  // is incremented often.
   const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_BYTES;
   return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_OPERATION) / SMALL_SHARDS_PER_OPERATION);
 }

@@ -34,7 +34,10 @@ const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compa
 /** The complete configuration. It is also stored as JSON in the replica's bootstrap record. */
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
-  /** The settings that the user has explicitly set to their default value. Absent if there are none. */
+  /**
+   * The snapshot settings that the user has explicitly set to their default value, which `isUserSpecified` could not
+   * otherwise tell from omitted settings. Absent if there are none.
+   */
   readonly givenDefaults?: readonly SnapshotSetting[];
 };
 

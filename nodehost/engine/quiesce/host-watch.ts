@@ -156,7 +156,10 @@ export class HostWatch {
     }
   }
 
-  /** Status of the core. While the leader is quiesced, the contact times of its peers are those of their hosts. */
+  /**
+   * Returns the status of the Raft core. A quiesced leader exchanges no heartbeats, so each peer's contact time is then
+   * taken from the last contact with that peer's host.
+   */
   statusOf(replica: WatchedReplica): RaftStatus {
     const status = replica.raft.status();
     if (!status.quiesced) return status;

@@ -266,7 +266,7 @@ export class PendingReads {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
     this.#forget(sequence);
-    // No spread: in Node 20 each `{ ...batch, index }` has a hidden class of its own.
+    // Spread syntax is avoided for speed: in Node 20 each `{ ...batch, index }` has a hidden class of its own.
     this.#waiting = pushOrCreate(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 

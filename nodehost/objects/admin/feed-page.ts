@@ -1,6 +1,7 @@
 /**
- * Collects one page of the change feed: the current values of whatever the log's items refer to, followed by the next
- * objects of the initial listing.
+ * Collects one page of the change feed. The change log's items only say what has changed, so the page gets the current
+ * values of whatever they refer to. These are followed by the next objects of the initial listing, which gives a new
+ * reader the existing objects.
  *
  * Invariants: a page is built in one synchronous step, so all its values belong to one log index. Each page makes
  * progress. An item is delivered even if the listing has not reached its object, because a reader that has gone back to
@@ -76,9 +77,10 @@ export class FeedPage {
   }
 
   /**
-   * Adds items of the reader's backlog, as many as fit. The backlog consists of the change log's items that a lagging
-   * reader has scanned ahead, without their values. Returns how many were delivered, or undefined if that completes the
-   * backlog.
+   * Adds as many items of the reader's backlog as fit. The backlog consists of the change log's items that a lagging
+   * reader has scanned ahead, without their values. Returns how far the delivery got, or undefined if the backlog is
+   * now delivered completely. `count` is the number of whole items, and `afterKey` is the position within the next
+   * item.
    */
   addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
     for (const [count, item] of items.entries()) {
@@ -136,8 +138,8 @@ export class FeedPage {
   }
 
   /**
-   * True if the page has no space for more rows. Until then, even a full page accepts rows of the objects that it
-   * already has, because another page would have to repeat their states.
+   * True if the page has no space for more collection rows. While this is false, even a page that `#isFull` accepts
+   * rows of the objects that it already has, because another page would have to repeat the states of those objects.
    */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
@@ -239,8 +241,8 @@ export class FeedPage {
   }
 
   /**
-   * Adds the rows or timers with these keys, at least one even to a full page. Returns the last added key, or undefined
-   * if all keys fit.
+   * Adds the rows or timers with these keys. The first key is added even to a full page. If the page fills up before
+   * the keys end, returns the last added key. Returns undefined if all keys fit.
    */
   #addKeys({ stored, collections, timers }: Draft, part: string, keys: Iterable<string>): string | undefined {
     if (part !== TIMERS && !collections.has(part)) collections.set(part, { cleared: false, rows: new Map() });

@@ -1,6 +1,7 @@
 /**
- * The handlers of the operations on a whole object shard. `OPERATIONS` (shared/objects/operations.ts) has their roles,
- * levels and parsers. Every replica serves them.
+ * The handlers of the operations on a whole object shard, such as an export. `OPERATIONS`
+ * (shared/objects/operations.ts) has, for each operation, the role that the caller needs, the required feature level
+ * and the parser of its argument. Every replica serves these operations.
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
@@ -99,8 +100,8 @@ type Action<Argument, Result> =
   | { readonly onHost: (argument: Argument, host: OperationHostDeps) => Result };
 
 /**
- * How an operation is handled. `work` is its row in the table of run/gate.ts, which says when it may run. With
- * `isBackground`, it first waits for a background time slice.
+ * How an operation is handled. `work` names the operation's row in the table of run/gate.ts, which says when it may
+ * run. With `isBackground`, the operation first waits for a background time slice.
  */
 type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBackground?: true } & Action<
   Argument,
@@ -123,8 +124,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   follow: { work: "follow", answer: (request, { reads, call, options }) => reads.follow(request, call, options) },
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
-  // The gate (run/gate.ts) never blocks "control". The inbox makes its own check, because a shard that is frozen for a
-  // split still accepts its own messages.
+  // A delivery is classed as "control", which the gate (run/gate.ts) never blocks. The inbox makes its own check
+  // instead, because a shard that is frozen for a split still accepts the messages that it has sent to itself.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: handleInheritedAttempts },
   status: {
@@ -358,8 +359,8 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
   const endMs = replica.env.now() + EXPORT_PAGE_MS;
   for (const [at, key] of keys.entries()) {
     if (bytes >= (page.bytes ?? EXPORT_PAGE_LIMITS.bytes) || (records.length > 0 && replica.env.now() >= endMs)) break;
-    // Do not wait before the first record. If the objects were removed meanwhile, the page would be empty, which ends
-    // the export.
+    // Do not wait before the first record. If the objects with these keys were removed during the wait, the page would
+    // be empty, and an empty page ends the export although more objects may follow.
     const wait = records.length === 0 ? undefined : (prefetchNext(machine, type, keys, at) ?? replica.nextStep?.());
     if (wait !== undefined) {
       await wait;

@@ -134,8 +134,8 @@ export class Admission {
   confirm({ call, method }: AdmittedCall): void {
     const { machine } = this.#replica;
     const stored = machine.find(call.type, call.key);
-    // If the command has a stored answer, or a newer version wrote the object, the executor settles the call without
-    // calling `authorize`.
+    // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
+    // executor settles the call without calling `authorize`.
     if (this.#wasAnswered(call) || objectVersionBlockReason("command", stored, method.definition) !== undefined) return;
     this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
   }

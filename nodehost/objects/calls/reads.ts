@@ -296,8 +296,8 @@ export class Reads {
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
-      // Send nothing while the shard is frozen for a split. The value would have a log index that the child has not
-      // reached.
+      // Send nothing while the shard is frozen for a split. The value would have a log index that the child shard, on
+      // which the watch continues, has not reached.
       if (verdictOf("watch", machine) === "waits") return UNCHANGED;
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
       checkStillRuns("watch", machine);

@@ -1,8 +1,10 @@
 /**
- * Detects that the event loop has stalled while attempts of one shard were running, reports the effect that blocked it,
- * and extends the lease (effect-host.ts). An effect is known to block if the synchronous call of its `run` takes long,
- * or if the watchdog interrupts it. Without such a suspect, the process may only have been paused, so the lease is
- * extended only if the stall hits an attempt that is already a retry.
+ * Detects that the event loop has stalled while attempts of one shard's effects were running, reports the effect that
+ * blocked it, and extends the lease, which is how long the host of an attempt may be silent (effect-host.ts).
+ *
+ * An effect is known to block if the synchronous call of its `run` takes long, or if the watchdog interrupts it. If no
+ * effect is known to block, the process may only have been paused. The lease is then extended only if the stall hits an
+ * attempt that is already a retry.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -26,8 +28,8 @@ export class StallWatch {
   /** The longest stall that is not in the log yet. */
   unannounced: Stall | undefined;
   /**
-   * The end of a grace period after a stall. A stalled host has neither sent nor received heartbeats, so it treats no
-   * lease as expired before this time.
+   * The end of a grace period after a stall. While it was stalled, this host neither sent nor received the heartbeats
+   * of effect attempts, so silence proves nothing. It therefore treats no lease as expired before this time.
    */
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
@@ -71,8 +73,8 @@ export class StallWatch {
   }
 
   /**
-   * Checks for a stall. Call it before ending or giving up an attempt, because after a stall, that code may run before
-   * the periodic timer has noticed the stall.
+   * Checks for a stall. Call it before ending or giving up an effect attempt: when the event loop resumes after a
+   * stall, the caller may run before the periodic timer has noticed the stall.
    */
   check(): void {
     if (this.#timer === undefined) return;

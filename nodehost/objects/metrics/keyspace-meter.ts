@@ -76,7 +76,7 @@ export interface Measurement {
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
-  /** The method runs since the host started, or since it got its first replica of the keyspace. */
+  /** The counts of method runs since the host started, or since it got its first replica of the keyspace. */
   readonly runs: readonly Row<TimedRuns>[];
 }
 
@@ -121,8 +121,8 @@ export class KeyspaceMeter {
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
       const present = this.#options.keyspaceOf(replica.shardId);
-      // During a split, do not count the objects of a child before it joins the keyspace, or those of the parent
-      // afterwards, because other shards count them.
+      // During a split, a child that has not joined the keyspace yet has no key slots, and neither has the parent after
+      // the children have joined. Do not count the objects of such a shard, because other shards count them.
       const hasNoSlots = present === "" && replica.takesCalls === false;
       const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.

@@ -95,8 +95,8 @@ export class EffectHost {
   release(effect: string): void {
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
     this.#running -= 1;
-    // Wake first the shard that has gone longest without a slot for this effect. A shard that keeps getting slots for
-    // other effects is always last among the waiters, and would otherwise starve.
+    // Wake first the shard that has gone longest without a slot for this effect. The order of `#waiters` is not enough:
+    // a shard that keeps getting slots for other effects is always last there, and would starve for this effect.
     const turns = this.#turns.get(effect);
     const waiters = turns
       ? [...this.#waiters].sort((a, b) => (turns.get(a) ?? 0) - (turns.get(b) ?? 0))
@@ -154,8 +154,8 @@ export class EffectHost {
  */
 export const LEASE_MS = 3_000;
 /**
- * Extra lease time for an attempt that began before a split. The attempt needs it because its replica can report to the
- * child shard only after the split has retired the parent shard.
+ * Extra lease time for an effect attempt that began before its shard was split. The replica that runs the attempt can
+ * report to the child shard only after the split has retired the parent shard, and the lease must last until then.
  */
 export const INHERITED_EXTRA_MS = 7_000;
 /**
@@ -165,11 +165,12 @@ export const INHERITED_EXTRA_MS = 7_000;
 const STALL_FACTOR = 2;
 
 /**
- * The lease: how long the host of an attempt may be silent before the attempt is given up. A host whose event loop is
- * blocked is as silent as a dead one. So an effect that computes for longer than the lease would lose it on one host
- * after the other, together with all other effects there. To prevent that, a host announces such a stall in the log,
- * and the lease grows for a while on every host that applies the entry. It is not part of the replicated state: only
- * the speed of a takeover depends on it.
+ * The lease: how long the host that runs an attempt of an effect may be silent before the attempt is given up.
+ *
+ * A host whose event loop is blocked is as silent as a dead one. So an effect that computes for longer than the lease
+ * would lose the lease on one host after the other, and so would all other effects on those hosts. To prevent that, a
+ * host announces such a stall in the log, and the lease grows for a while on every host that applies the entry. The
+ * lease is not part of the replicated state: only the speed of a takeover depends on it.
  */
 export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */

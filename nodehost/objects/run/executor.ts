@@ -274,7 +274,7 @@ export class Executor {
   }
 
   /**
-   * Runs the tasks, and resolves, once all have settled, to those that must wait for capacity. Rejects if the outcome
+   * Runs the tasks. Once all have settled, it resolves to the tasks that must wait for capacity. Rejects if the outcome
    * of any task may not have been applied.
    */
   async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
@@ -602,8 +602,8 @@ export class Executor {
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
-    // The calling effect belongs to an object that was removed. This answer is not stored, so that a later object with
-    // the same key can use the same idempotency key.
+    // The call comes from an effect whose object has since been removed. This answer is not stored, so that a later
+    // object with the same key can use the same idempotency key.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const refusal = call.guard?.(batch);
     if (refusal !== undefined) return void this.#settle(pending, refusal);
@@ -691,7 +691,8 @@ export class Executor {
     if ("call" in work && work.call.origin !== undefined) this.#parts.expiry.onChanged(work.call);
     const tookMs = nowMs - pending.arrival.arrivedMs;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
-    // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
+    // For a task, count wrong arguments as an ordinary failure, because no caller can correct the arguments of a
+    // message.
     else this.#counters.count(work, work.key, hasFailed(answer) ? AnswerKind.Failed : answer.kind, tookMs);
     if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
   }
@@ -727,8 +728,8 @@ export class Executor {
   }
 
   /**
-   * Fails the calls of a group. The object's waiting tasks fail too, or a later message would overtake one in this
-   * group.
+   * Fails the calls of a group, that is, one object's calls that ran together. The object's waiting tasks fail too.
+   * Otherwise a waiting message would run before an earlier message that has failed with this group.
    */
   #fail({ calls, queue }: Group, error: OpError): void {
     for (const pending of calls) this.#settle(pending, error);

@@ -33,6 +33,7 @@ export function emptyTimedRuns(): TimedRuns {
   return { outcomes, durations, sumMs: 0 };
 }
 
+/** Counts the runs of one replica's methods by outcome and duration, until the host takes the counts. */
 export class MethodCounters {
   #runs = new Map<string, Map<string, TimedRuns>>();
   /** The run counts of the busiest objects, by type and key. Undefined unless the option `showKeys` is set. */

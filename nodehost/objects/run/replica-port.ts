@@ -18,7 +18,7 @@ import type { ShardMachine } from "../state/machine.js";
 import { FROZEN_SHARD_RESULT } from "../state/split.js";
 import type { Budgets } from "./heap-budgets.js";
 
-/** Call options for the requests that a replica makes on its own behalf, and retries if they time out. */
+/** Call options for the requests that a replica makes on its own behalf. The replica retries them after a timeout. */
 export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
 
 /** The default timeout of a call. */

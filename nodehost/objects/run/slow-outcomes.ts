@@ -1,8 +1,11 @@
 /**
- * Proposes the outcomes of slow commands and tasks. They block their host, so the other replicas may elect a new leader
- * meanwhile, and the entry is lost. If that leader ran them again, it would lose its term in the same way, for ever. So
- * the replica that has the outcomes forwards them to the current leader. That is as safe as any second runner: an
- * outcome applies only to the revision on which it ran, and only if its calls and tasks are still open.
+ * Proposes the outcomes of slow commands and tasks. These block their host, so the other replicas may elect a new
+ * leader meanwhile, and the entry with the outcomes is lost. If the new leader ran the same commands again, it would
+ * lose its term in the same way, and so on forever. So the replica that has the outcomes forwards them to the current
+ * leader.
+ *
+ * That is as safe as any other case in which two replicas run the same command: an outcome applies only to the object
+ * revision on which it ran, and only if its calls and tasks are still open.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { RequestResult } from "../../engine/index.js";

@@ -73,6 +73,7 @@ interface Opened {
   readonly mirror: DiskMirror;
 }
 
+/** The state machine of an object shard that keeps its objects and rows on disk, in LMDB. */
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
   readonly partialUpdate: PartialUpdate = {
     replaces: this.update,
@@ -183,8 +184,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   /**
-   * True if applying must pause for a commit. A replay brings thousands of changes in one batch, which must not all be
-   * held in memory.
+   * True if applying must pause for a commit to the on-disk store. A replay of the log brings thousands of changes in
+   * one batch, which must not all be held in memory.
    */
   #isDueToWrite(): boolean {
     return this.#fullness(this.#usableStore()) >= (this.#writing === undefined ? FULLNESS.writes : FULLNESS.waits);

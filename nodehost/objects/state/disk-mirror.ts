@@ -26,7 +26,10 @@ export class DiskMirror {
     this.#table = table;
   }
 
-  /** Yields the mirror as a snapshot without objects and rows. `initial` is used if the table is empty. */
+  /**
+   * Yields the contents of the mirror in the format of a snapshot that has no objects and no rows. If the table is
+   * empty, the snapshot header is made from `initial`.
+   */
   async *snapshot(initial: InMemoryState): AsyncGenerator<Uint8Array> {
     if (this.#table.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {

@@ -62,7 +62,7 @@ export class Draft implements DraftNodeOwner {
   #parts: Map<unknown, DraftNode> | undefined;
   /** The copies of Maps, Sets, Dates and Uint8Arrays that the command has received, keyed by their originals. */
   #copies: Map<object, Copy> | undefined;
-  /** The Dates that `checkDates` verifies. Used only by a read-only draft. */
+  /** The Dates that were handed out, so that `checkDates` can detect a change. Used only by a read-only draft. */
   #dates: ReadDate[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
@@ -158,7 +158,10 @@ export class Draft implements DraftNodeOwner {
     return part?.content ?? this.#copies?.get(value)?.value ?? value;
   }
 
-  /** True if a Map, Set or Uint8Array was changed in place. No proxy guards these against a query. */
+  /**
+   * True if a Map, Set or Uint8Array was changed in place. No proxy stops a query from changing these, so each copy is
+   * compared with its earlier encoding.
+   */
   hasChangedCopies(): boolean {
     for (const { value, before } of this.#copies?.values() ?? []) {
       try {
@@ -271,8 +274,8 @@ export class Draft implements DraftNodeOwner {
 
   /**
    * Returns, for each element of the new array, its index in the old array, or -1 if it is new or has moved far. The
-   * indexes strictly increase, so no old element is copied twice. A state therefore never grows by more than the size
-   * of its changes.
+   * encoded change copies the elements that have an index, and contains the values of the others. The indexes strictly
+   * increase, so no old element is copied twice. A state therefore never grows by more than the size of its changes.
    */
   #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
     const moved = original.length - copy.length;

@@ -15,6 +15,7 @@ import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 /** This and the next constant are prefixes in the table of rows. The top of this file describes their rows. */
 export const TIMERS = "timers";
+/** The prefix of the rows for timers that an import holds back. They take the place of the rows under `due`. */
 export const HELD_TIMERS = "held";
 
 /** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
@@ -26,6 +27,7 @@ export interface Timer extends Message {
   readonly provenance?: Provenance | undefined;
 }
 
+/** Stores the timers of a shard's objects as rows of a table. The top of this file describes those rows. */
 export class TimerRows {
   readonly #rows: Table<string>;
   readonly #writer = new ValueWriter();

@@ -101,8 +101,8 @@ class Prefix<Value> {
   }
 
   /**
-   * Stores a value outside the cache: as `tree` if that is given, otherwise as `bytes`. Returns true if the value went
-   * into the pages.
+   * Stores a value outside the cache. If `tree` is given, the value stays decoded in that form. Otherwise its encoding
+   * `bytes` is stored, in `pages` if it fits there. Returns true if the value went into the pages.
    */
   rest(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
     const isPaged = tree === undefined && Pages.fits(key, bytes.length);
@@ -159,9 +159,9 @@ class Slot<Value> extends CachedSlot {
   }
 
   /**
-   * Writes the value into its page and returns true, if the value is small enough. Writing now is cheaper than at the
-   * eviction: most values change only once before they are evicted, and their page is still in the CPU cache now.
-   * `size` is `sizeOf` the value.
+   * If the value is small enough, writes it into its page and returns true. Writing now is cheaper than at the eviction
+   * from the cache: most values change only once before they are evicted, and their page is still in the CPU cache now.
+   * `size` is the result of `sizeOf` for the value.
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
@@ -291,7 +291,8 @@ export class ObjectTable<Value> implements Table<Value> {
   delete(prefix: string, key: string): boolean {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
-    // Drop the empty prefix. A replica restored from a snapshot would not have it, and both must order prefixes alike.
+    // Drop the empty prefix. A replica restored from a snapshot would not have it, and that replica and this one must
+    // keep their prefixes in the same order.
     if (found.count === 0) this.#prefixes.delete(prefix);
     return true;
   }

@@ -65,8 +65,8 @@ export class Maintenance {
   }
 
   /**
-   * Returns the ids of uploaded rows that an import has abandoned. It searches only at intervals: each uploaded part
-   * wakes this job, so searching in every step would make an import quadratic.
+   * Returns the ids of rows that an import has uploaded in parts and then abandoned. It searches only at intervals:
+   * each uploaded part wakes this job, so searching in every step would make the cost of an import quadratic.
    */
   #abandoned(): string[] {
     const { machine, env } = this.#replica;

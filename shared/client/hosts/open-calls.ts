@@ -111,7 +111,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   timeoutMs = 0;
   /** The time limit of the attempt. */
   attemptMs: number;
-  /** `attemptMs`, and some time for the host's answer to arrive. */
+  /** `attemptMs` plus a grace period for the host's answer to arrive. */
   readonly #withGraceMs: number;
   /** The latest time at which the call is known to have been advancing in the host's queue. */
   progressMs = NEVER;
@@ -234,7 +234,10 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
 /** How a `SingleCall` converts its answer, and how it is sent if it is too large for the call stream. */
 export interface SingleCallHandlers<T = unknown> {
   readonly convert: (answer: AnswerSent) => T;
-  /** Set for a call that is too large for the stream. It waits in the same queue, and then calls this function. */
+  /**
+   * Set for a call that is too large for the stream. Such a call waits in the same queue as the others, and is then
+   * sent by this function.
+   */
   readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;
 }
 

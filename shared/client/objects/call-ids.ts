@@ -176,8 +176,9 @@ export class CallIdAllocator {
   }
 
   /**
-   * Creates the next call id. Until it is passed to `close`, later ids do not confirm it, so the shard keeps its stored
-   * answer. Only `Command` calls this method.
+   * Creates the next call id. Each id tells the shard, in `confirmed`, up to which number the client has finished its
+   * calls. That number stays below this id until the id is passed to `close`, so the shard keeps its stored answer.
+   * Only `Command` calls this method.
    */
   open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;
@@ -192,8 +193,8 @@ export class CallIdAllocator {
   }
 
   /**
-   * Marks an id as finished, so that later ids can confirm it, which lets the shard drop its stored answer. Only
-   * `Command` calls this method, once for each id.
+   * Marks an id as finished. Later ids can then include it in their `confirmed` number, which lets the shard drop its
+   * stored answer. Only `Command` calls this method, once for each id.
    */
   close(open: OpenId): void {
     const { older, newer } = open;

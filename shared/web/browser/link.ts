@@ -103,8 +103,8 @@ export class Link {
   welcome: Welcome | undefined;
   readonly #user: LinkDelegate;
   /**
-   * The buffers of the large replies that are arriving in parts, by the server's send queue (`lane` of `Part` in
-   * protocol.ts).
+   * The buffers in which large replies are assembled while they arrive in parts. There is one for each of the server's
+   * send queues, keyed by the `lane` of `Part` (protocol.ts).
    */
   readonly #wholes = new Map<number, Uint8Array>();
   /**
@@ -145,8 +145,9 @@ export class Link {
 
   /** Sends requests for as long as the rate allows. */
   flush(): void {
-    // Reconnect if the computer has been asleep. The connection is then probably dead, and `timeMs` is behind. A call
-    // would get its deadline from that stale time, and the deadline may have passed when the call is sent again.
+    // Reconnect if the computer has been asleep. The connection is then probably dead, and `timeMs`, the estimate of
+    // the hosts' time, is behind. A call would get its deadline from that stale time, and the deadline may have passed
+    // when the call is sent again.
     const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
     if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
     while (this.#allowance !== undefined && this.#pacing === undefined) {
@@ -223,8 +224,8 @@ export class Link {
 
   /**
    * Starts an attempt to connect, and returns false if it makes none. `mayRender` is true if this may be server-side
-   * rendering. No attempt is then made with an asynchronous address function, because retries would keep calling that
-   * function for tokens.
+   * rendering. In that case no attempt is made if the address function is asynchronous: such a function may fetch a
+   * token, and retries would keep calling it.
    */
   #connect(mayRender: boolean): boolean {
     const { address } = this.#user;
