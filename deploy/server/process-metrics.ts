@@ -8,7 +8,10 @@ const LAG_FIGURES = ["min", "max", "mean", "p50", "p90", "p99"];
 
 /** The Prometheus metrics of a server process: Drumline's own, Node's, and those that apps add. */
 export class ProcessMetrics extends TextMetrics {
-  /** Node's metrics, and those that apps add in `onHostStart`. The global registry belongs to the application. */
+  /**
+   * Node's metrics, and those that apps add in `onHostStart`. prom-client's global registry is not used, because it
+   * belongs to the application.
+   */
   readonly promRegistry = new Registry();
 
   constructor() {

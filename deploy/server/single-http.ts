@@ -25,7 +25,8 @@ export interface StartedParts {
 }
 
 /**
- * Starts the HTTP server. Resolves to the server, and to a copy of the `Env` `plain` whose metrics this server exposes.
+ * Starts the HTTP server. Resolves to the server, and to a new `Env`. That is a copy of `plain`, except that its
+ * metrics are those that this server exposes.
  */
 export async function startSingleProcessHttp(
   port: Port,

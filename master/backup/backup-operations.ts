@@ -110,8 +110,9 @@ export class BackupOperations {
     if (running !== undefined)
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup is already in progress: ${running.id}`);
     const startedAtMs = Math.floor(context.env.wallClockMs());
-    // A backup is named after its start time, and retention sorts backups by name. With a name in the future, it would
-    // displace newer backups. So if this master's clock is far from the deployment's time, the latter is used.
+    // A backup is named after its start time, and retention sorts backups by name. A backup with a name in the future
+    // would displace newer backups. So if this master's clock is far from the deployment's time, the deployment's time
+    // is used.
     const nowMs = this.#parts.clock.checked(startedAtMs, context.env.now());
     this.#lastMs = nowMs === this.#lastMs ? nowMs + 1 : nowMs;
     const id = backupNameAt(this.#lastMs);
@@ -180,9 +181,9 @@ export class BackupOperations {
     if (running === undefined || running.id === this.running?.id) return;
     const { peers } = this.#parts;
     const maker = peers.others().find(({ replicaId }) => replicaId === running.masterId);
-    // A master that has lost the leadership continues its backup, so the new leader asks it before it records the
-    // backup as interrupted. It is asked even if it is listed as unreachable, because a new leader may not have heard
-    // from it yet.
+    // A master that has lost the leadership continues its backup. So the new leader asks that master before recording
+    // the backup as interrupted. That master is asked even if it is listed as unreachable, because a new leader may not
+    // have heard from it yet.
     const answer = maker && (await peers.ask({ ...maker, reachable: true }, MASTER_SERVICE.describeMaster, {}));
     if (answer?.reply?.runningBackupId === running.id || this.#closed.signal.aborted) return;
     if (this.history.running?.id !== running.id) return;

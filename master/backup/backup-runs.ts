@@ -184,7 +184,10 @@ export interface StoredBackupSummary {
   readonly shards: number;
 }
 
-/** The backup in this directory, or else those up to `depth` levels below it, oldest first. */
+/**
+ * Lists backups, oldest first. If `directory` is itself a backup, returns only that one. Otherwise returns the backups
+ * up to `depth` levels below it.
+ */
 export async function listStoredBackups(files: Files, directory: string, depth = 2): Promise<StoredBackupSummary[]> {
   const names = await files.list(directory);
   const present = names.filter((name) => /^shard-\d+$/.test(name));
@@ -237,9 +240,9 @@ export function isBackupName(name: string): boolean {
 
 /**
  * Removes old backups after a complete backup, and returns their names. It keeps the newest `made.keep` complete
- * backups of the same kind, and removes the backups that are older than these, both in the directory `base` and on
- * other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the clock may have
- * been set back.
+ * backups of the same kind (full, or masters only), and removes the backups that are older than these. That applies
+ * both to the directory `base` and to other masters (`elsewhere`). The new backup counts as the newest whatever its
+ * name is, because the clock may have been set back.
  */
 export async function prune(
   files: Files,
@@ -264,8 +267,8 @@ export async function prune(
 
 /**
  * Applies retention after a failed backup. Removes the incomplete backups beyond the number to keep, so that a lasting
- * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard. It also
- * stays if, among the exports of some shard that have no error, it has the newest.
+ * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard, or the
+ * newest error-free export of some shard.
  */
 export async function pruneIncomplete(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();

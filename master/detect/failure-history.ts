@@ -31,7 +31,10 @@ interface Absence {
   reportingMs: number;
 }
 
-/** The failures within `failureWindowMs`. */
+/**
+ * A host's failures within `failureWindowMs`: the numbers of its crashes and outages (`absences`), and the total length
+ * of those outages (`missedMs`).
+ */
 export interface FailureSummary {
   readonly crashes: number;
   readonly absences: number;

@@ -17,8 +17,8 @@ import { nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 /**
- * How long a new leader waits for every shard to have a leader before it makes a missed backup anyway. Hosts may start
- * later than the masters.
+ * How long a new leading master waits for every shard to have a leader before it makes a missed backup anyway. It waits
+ * because hosts may start later than the masters.
  */
 const SHARDS_WAIT_MS = 600_000;
 /** If the recorded `doneUntilMs` is further in the future than this, it came from a wrong clock and is reset. */

@@ -54,7 +54,8 @@ interface PromiseWithEnd {
 }
 
 /**
- * Asks the hosts that are silent on NATS, on their API port, which replicas they run. The detector gets the answers.
+ * Probes the hosts that have stopped reporting over NATS: it calls their API port, and asks which replicas they run.
+ * The failure detector gets the answers.
  */
 export class SilentHostProber {
   readonly #options: SilentHostProberOptions;

@@ -1,7 +1,7 @@
 /**
- * Confirms the new lineage of shard 0 after the only master has moved to another address. A move raises the lineage,
- * after which the masters only observe until it is confirmed, as after a recovery. A move loses nothing, so no operator
- * has to review it.
+ * Confirms the new lineage of shard 0 after the only master has moved to another address. A move raises the lineage, as
+ * a recovery does. The masters then only observe, and change nothing, until the new lineage is confirmed. After a
+ * recovery an operator confirms it. A move loses nothing, so no operator has to review it.
  *
  * Invariant: only the lineages of the move are confirmed. A recovery before or after the move still needs its review.
  */

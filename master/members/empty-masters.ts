@@ -3,10 +3,12 @@
  * member only, so the leader records the replacement in shard 0, removes the old member, and then adds a non-voting
  * one. The new member is promoted when it has caught up (master-members.ts).
  *
- * Invariants: the old member is removed only if it has been silent for `deadMs`, and the other voters have a live
- * quorum (`planRemove`). Its vote is lost anyway, so the removal does not reduce the failures that the masters survive.
- * Nothing changes while the scheduler is paused or a recovery is unconfirmed. An address that an operator has removed
- * is not added again, because only a recorded replacement adds one.
+ * Invariants:
+ * - The old member is removed only if it has been silent for `deadMs`, and the other voters have a live quorum
+ *   (`planRemove`). Its vote is lost anyway, so the removal does not reduce the number of failures that the masters
+ *   survive.
+ * - Nothing changes while the scheduler is paused or a recovery is unconfirmed.
+ * - An address that an operator has removed is not added again, because only a recorded replacement adds an address.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

@@ -65,7 +65,7 @@ export interface ReportContext {
    * same moment. Default: no silent peers.
    */
   readonly silentPeers?: () => NodeHostInfo["silentPeers"];
-  /** See ShardInfoOptions. Masters do not use the hashes in reports. */
+  /** Omits the state hashes of the replicas (see ShardInfoOptions). The masters do not use the hashes in reports. */
   readonly skipStateHash?: boolean;
   /** The highest lineage and term of any master whose request this host has accepted. */
   readonly highestMaster?: { readonly lineage: number; readonly term: number };

@@ -67,7 +67,7 @@ export class ReplicaDataVerifier {
   /**
    * Returns the current verdict to a scrub, and starts the check at the first poll. A scrub first appends a log entry
    * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
-   * it is polled. So a caller can cause that disk load only if it may append entries.
+   * it is polled. So only a caller that is allowed to append entries can cause this disk load.
    */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;
@@ -128,7 +128,7 @@ export class ReplicaDataVerifier {
       }
       return undefined;
     } catch (error) {
-      // A newer snapshot has replaced this snapshot, whose file may therefore be gone.
+      // Ignore the error if a newer snapshot has replaced this one in the meantime, because its file may be gone.
       if (meta !== snapshotter.newest) return undefined;
       if (!isDamage(error)) throw error;
       this.#damagedSnapshots.add(1);

@@ -73,7 +73,9 @@ export interface WatchOptions extends CallOptions {
 type Step = IteratorResult<WatchedValue<unknown>, undefined>;
 
 class Reader {
-  /** Why the watch must end: an error for the reader, or "left". */
+  /**
+   * Why the watch must end: an error to throw to the reader, or "left" if the reader has stopped iterating or aborted.
+   */
   end: OpError | "left" | undefined;
   /** Applied index at the last query. */
   seen: Index | undefined;
@@ -138,7 +140,10 @@ interface Watched {
   readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
-  /** The applied index at the last poll, and the last time at which the replica was known to keep up with its shard. */
+  /**
+   * `applied` is the applied index at the last poll. `stillMs` is the last time at which the replica was known to keep
+   * up with its shard.
+   */
   applied: Index;
   stillMs: TimeMs;
   isChecking: boolean;
@@ -383,8 +388,8 @@ function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
 }
 
 /**
- * Returns a value that is compared with `===` to detect a repeated answer. An object may have been mutated in place, so
- * only bytes and primitive values can have equal fingerprints.
+ * Returns a value that is compared with `===` to detect a repeated answer. Only bytes and primitive values can have
+ * equal fingerprints. Any other object always counts as a new answer, because it may have been mutated in place.
  */
 function fingerprintOf(value: unknown): unknown {
   const isText = typeof value === "string";

@@ -38,9 +38,7 @@ export interface TurnContext {
 }
 
 /**
- * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply. Those
- * that got no time in this turn come first. The next turn keeps that order, or a slow `update` would starve the shards
- * behind it.
+ * Runs the phases of a turn, then `settle` for each replica. The phases are:
  * - step: passes messages, ticks, proposals and reads to each Raft core.
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.
@@ -49,10 +47,13 @@ export interface TurnContext {
  *   (group commit).
  * - apply: applies committed and durable entries within a time budget, and completes requests.
  *
- * Votes, acknowledgements and the leader's own match index depend on the append. The core creates them when it is
- * durable, and the next turn sends them.
+ * Votes, acknowledgements and the leader's own match index depend on the append. The core creates them when the append
+ * is durable, and the next turn sends them.
  *
  * A large turn runs the phases for one group of replicas after the other, and persists with the last group.
+ *
+ * Returns the replicas with more entries to apply. Those that got no time in this turn come first. The next turn keeps
+ * that order, because otherwise a slow `update` would starve the shards behind it.
  */
 export function runTurn<R extends TurnReplica>(
   ready: readonly R[],
@@ -96,8 +97,9 @@ export function runTurn<R extends TurnReplica>(
 }
 
 /**
- * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The budget
- * is checked between two updates, so only a slow update exceeds it by far.
+ * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The apply
+ * budget is checked between two updates, so a time far above the budget can only come from a single slow update. That
+ * is why the log blames `update`.
  */
 function endOfApply(replica: TurnReplica, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
   const { shardId } = replica;

@@ -1,6 +1,6 @@
 /**
- * The lines with which walk-main.ts reports its progress to walk.ts. Exit codes would be ambiguous, because Node or a
- * preloaded module could also set them.
+ * The lines with which the child process that checks an LMDB environment (walk-main.ts) reports its progress to its
+ * parent (walk.ts). Exit codes would be ambiguous, because Node or a preloaded module could also set them.
  */
 export const CheckProgressLine = {
   /** The child is about to open the environment. A crash after this line is attributed to damaged pages. */

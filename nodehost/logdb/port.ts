@@ -125,7 +125,10 @@ export interface LogDb {
    * log.
    */
   read(key: ReplicaKey, first: Index, last: Index, maxBytes: number): Promise<readonly EntryBlock[]>;
-  /** Term of the entry at `index`, or of the one directly before the log; undefined for others. */
+  /**
+   * Term of the entry at `index`. The index may also be that of the entry just before the log's first entry. Undefined
+   * for any other index outside the log.
+   */
   term(key: ReplicaKey, index: Index): Term | undefined;
   /** How long the append in flight has been waiting; 0 if there is none. */
   appendAgeMs(): number;

@@ -28,7 +28,8 @@ export interface TermLookup {
 
 /**
  * Validates one update against the replica's state in `plan`, and throws an OpError if they do not fit. Otherwise
- * applies the update to `plan` and returns the term at `compactTo`, which replay needs (0 if nothing is compacted).
+ * applies the update to `plan`. Returns the term of the entry at `compactTo`, or 0 if nothing is compacted. The replay
+ * of the log needs that term.
  */
 export function checkUpdate(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): Term {
   if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", nameOf(update));

@@ -130,8 +130,9 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
     const replica = replicas[i] as WalReplica;
     frame.record(replica, replica.lastSequence, part.bytes);
     writeUpdate(frame, part, placed);
-    // Each record names the frame with its replica's previous record, so that recovery can detect a lost one. The next
-    // record must name this frame, even if it is itself in this frame.
+    // Each record names the frame that has its replica's previous record, so that recovery can detect a lost record.
+    // Update the sequence right away: the replica's next record must name this frame, even if that record is also in
+    // this frame.
     replica.lastSequence = sequence;
   }
   return ranges;

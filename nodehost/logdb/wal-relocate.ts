@@ -30,7 +30,7 @@ import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /**
  * Blocks are moved once the log has more than `above` segments (see `RelocatorPorts`). Moves are not rate-limited if
- * the log exceeds that threshold by more than this many segments.
+ * the log exceeds that threshold by more than this many segments, and they free enough space (`HURRY_GAIN_PART`).
  */
 const HURRY_SEGMENTS = 2;
 /**
@@ -45,7 +45,10 @@ const PROGRESS_PART = 1 / 16;
 const REST_PART = 1 / 8;
 /** Blocks are moved only if that frees at least this fraction of their segments. */
 const GAIN_PART = 1 / 5;
-/** Moves are not rate-limited if they free at least this fraction, because appends may be waiting for the space. */
+/**
+ * If the log is far too long (`HURRY_SEGMENTS`), appends may be waiting for space. Moves are then not rate-limited,
+ * provided that they free at least this fraction of their segments.
+ */
 const HURRY_GAIN_PART = 1 / 4;
 /** How long to wait before retrying after the disk was full. */
 const RETRY_MS = 1_000;
@@ -179,7 +182,10 @@ export class Relocator {
     return false;
   }
 
-  /** Records when the live bytes of each segment last changed. Covers all segments, because they shrink together. */
+  /**
+   * Records when the live bytes of each segment last changed noticeably (see `PROGRESS_PART`). It covers all segments,
+   * not only the oldest, because they shrink together.
+   */
   #recordLiveBytes(): void {
     const { env, used } = this.#ports;
     const nowMs = env.now();
@@ -292,9 +298,9 @@ export class Relocator {
 
 /**
  * Returns the bytes of a segment that become free if its live blocks (those still in a replica's log) are moved.
- * Normally that is all the rest of the segment, including the padding of its frames. But if the segment mostly contains
- * blocks that were already moved, they are densely packed, and moving saves no padding. Then only dropped entries
- * count.
+ * Normally that is everything except the live bytes, including the padding of the segment's frames. But a segment may
+ * mostly contain blocks that were already moved once. These are densely packed, so moving them again saves no padding.
+ * For such a segment, only the bytes of dropped entries count.
  */
 export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
   const isPacked = movedBytes * 2 >= length;

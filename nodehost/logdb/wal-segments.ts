@@ -170,7 +170,8 @@ export class SegmentSet {
   }
 
   /**
-   * Releases the oldest `count` segments and commits `rows` with the new list. On DL_ERR_DISK_FULL nothing has changed.
+   * Releases the oldest `count` segments. It commits `rows` to the checkpoint store together with the new segment list.
+   * On DL_ERR_DISK_FULL nothing has changed.
    */
   retire(count: number, rows: readonly CheckpointChange[]): Promise<void> {
     return this.#inOrder(() => this.#retire(count, rows));
@@ -356,7 +357,7 @@ function encodeSegmentList(list: SegmentList): Uint8Array {
   return w.finish();
 }
 
-/** Throws MalformedError. */
+/** Decodes the value of `SEGMENTS_ROW`. Throws MalformedError. */
 export function decodeSegmentList(bytes: Uint8Array): SegmentList {
   const r = new ByteReader(bytes);
   const read = (): SegmentRecord[] => {

@@ -29,6 +29,7 @@ export interface HostFeatureLevelOptions {
   readonly store: (levels: StoredLevels) => Promise<void>;
 }
 
+/** Tracks the feature level that this host and its shards may use, and records it durably in the data directory. */
 export class HostFeatureLevel {
   /** The feature levels that peers have reported in their handshakes. */
   readonly peers: PeerFeatureLevels;

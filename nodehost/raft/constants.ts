@@ -11,6 +11,7 @@ export const BUSY_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;
 export const WAITING_MESSAGES_MAX = 1024;
 /** Maximum number of unconfirmed heartbeat rounds for ReadIndex. Further reads wait until a new round can start. */
 export const READ_ROUNDS_MAX = 64;
+/** Maximum number of ReadIndex requests that a leader keeps open, and that a follower remembers having forwarded. */
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
 /** Maximum size of `noticesSentMs`, the map that rate-limits the notices sent to removed replicas. */
 export const NOTICES_MAX = 1024;

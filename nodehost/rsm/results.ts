@@ -10,7 +10,10 @@ import type { Result } from "./state-machine.js";
 
 const SHOWN_CHARS_MAX = 60;
 
-/** The error of a state machine at an entry that is not the first of its batch. */
+/**
+ * An error that a state machine has thrown at an entry other than the first of its batch. It carries the index of that
+ * entry, so that the failure is not attributed to the first one.
+ */
 export class EntryFailure extends Error {
   readonly index: Index;
   readonly reason: unknown;

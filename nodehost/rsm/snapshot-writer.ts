@@ -73,8 +73,9 @@ export class SnapshotWriter implements SnapshotSink {
   }
 
   /**
-   * Writes the last block and the trailer. Must be called last. If there are external `files`, it returns a new header
-   * that must overwrite the first header, which was written before their existence was known.
+   * Writes the last block and the trailer. Must be called last. If there are external `files`, it returns a new header,
+   * which the caller must write over the first one. The first header was written before it was known that there are
+   * such files.
    */
   async finish(files: readonly ExternalFile[] = []): Promise<Uint8Array | undefined> {
     if (this.#busy || this.#failed) throw new Error("snapshot sink: a write was not awaited or failed");

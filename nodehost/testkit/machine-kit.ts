@@ -116,7 +116,8 @@ class Check {
     const firstResults = await reference.apply(0, half, 1);
     const middle = await this.#moment(reference, half);
     const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
-    // A wrong kind is the likely cause of the failure, because `update` then gets other arguments than it expects.
+    // If the state machine's methods do not fit the app's declared kind, report that first. It is the likely cause of
+    // the failure, because `update` then gets other arguments than it expects.
     if (reference.hasFailed && this.#kindMismatch !== undefined)
       this.problems.unshift({ check: "results", message: this.#kindMismatch });
     for (const problem of reference.found) this.#report("results", problem);
@@ -200,6 +201,7 @@ class Check {
    * results and hash.
    */
   async #checkSecondReplica({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
+    // Wait until the clock has advanced, so that a state machine that reads it behaves differently the second time.
     // Busy-wait instead of using a timer, because the caller's test may have replaced the timers.
     const endNs = process.hrtime.bigint() + TICK_NS;
     for (let reads = 0; reads < TICK_READS_MAX && process.hrtime.bigint() < endNs; reads++);
@@ -299,7 +301,7 @@ class Check {
       throw new Error(`app "${name}" has kind ${kind}, expected one of ${STATE_MACHINE_KINDS.join(", ")}`);
     const made = await createAppStateMachine(this.#app, { shardId: 1, replicaId }, place);
     const warning = checkStateMachineMethods(made);
-    // Any other missing method is reported by the check that calls it.
+    // Only `close` is required here. Any other missing method is reported by the check that calls it.
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;

@@ -1,4 +1,4 @@
-/** A JSON parser that never alters a value silently, and escapes that make JSON safe to display. */
+/** A JSON parser that never alters a value silently, and a function that escapes JSON so that it is safe to display. */
 import { MalformedError } from "./bytes.js";
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;

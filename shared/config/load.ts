@@ -29,7 +29,7 @@ export interface LoadedConfig<Kind extends ProcessKind> {
   readonly values: Configs[Kind];
   /** Origin of each value: "--wal-dir", "DRUMLINE_WAL_DIR", the path of the file, or "default". */
   readonly origins: Readonly<Record<string, string>>;
-  /** One line for each setting that has no effect, or probably not the intended one. */
+  /** One line for each setting that has no effect, or whose effect is probably not the intended one. */
   readonly warnings: readonly string[];
 }
 

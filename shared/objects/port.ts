@@ -43,7 +43,7 @@ export interface CallId {
 /** One attempt of a command or query of an object, as it reaches a host that has a replica of the object's shard. */
 export interface ObjectCall {
   readonly shardId: ShardId;
-  /** Name given to `defineObject`. Empty for operations on the whole shard, which need role admin. */
+  /** Name given to `defineObject`. Empty for operations on the whole shard, most of which need the role `admin`. */
   readonly type: string;
   readonly key: string;
   /** Name of the command or query. */

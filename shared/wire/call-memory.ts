@@ -167,9 +167,9 @@ export class CallMemoryAccount {
   }
 
   /**
-   * A promise to await before the next query, or undefined if a query may run now. It is for callers that run the steps
-   * of `lookUp` themselves for many queries: await it until it is undefined, then call `beginLookUp` and `endLookUp`
-   * around each query.
+   * A promise to await before the next query, or undefined if a query may run now. It is for callers that have many
+   * queries, and so perform the steps of `lookUp` themselves. Before each query, they await this promise until the
+   * getter returns undefined. Then they call `beginLookUp`, run the query, and call `endLookUp`.
    */
   get nextTurn(): Promise<void> | undefined {
     return this.#memory.nextTurn;

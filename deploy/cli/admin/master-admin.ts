@@ -60,7 +60,7 @@ export async function replaceMaster(
   } else {
     const removesFirst = await isRemovedFirst(call, old);
     // With `removesFirst`, remove the old master right after adding the new one. The removal cannot wait until the new
-    // master has caught up, because the leader then promotes it automatically.
+    // master has caught up: the leader then promotes it automatically, which would raise the quorum.
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {

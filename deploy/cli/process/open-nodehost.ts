@@ -52,6 +52,7 @@ export interface OpenNodeHostOptions {
   readonly onCaughtUp?: () => void;
 }
 
+/** Opens the NodeHost of a server process, with its apps, its ports and its connection to the masters. */
 export async function openNodeHost({
   output,
   values,

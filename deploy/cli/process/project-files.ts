@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 /** The diagnostics channel that gets the path of each file just before it is bundled. */
 export const SOURCE_CHANNEL = "drumline:source";
 
-/** The compiled code of Drumline, which is outside of node_modules if the package is linked. */
+/** The folders with Drumline's compiled code. If the package is linked, they are outside of node_modules. */
 const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
 
 /** True for a file of this copy of Drumline. */

@@ -3,8 +3,8 @@
  *
  * Invariant: no option is ignored silently. A command is refused if it would do something other than its options say.
  * If its result is still right, it runs and prints a warning. Commands that run a server process, such as `nodehost`,
- * are never refused here. A command line that works today must still start its process after an upgrade that adds
- * rules.
+ * are never refused here, because a command line that works today must still start its process after an upgrade that
+ * adds rules.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";

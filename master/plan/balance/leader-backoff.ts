@@ -39,7 +39,8 @@ export function updateLeaderBackoffs(
     const { shardId, hostId, replicaId, atMs } = transfer;
     const [shard, leader] = [db.shards.get(shardId), ctx.current.leaderOf(shardId)];
     if (ctx.nowMs - atMs >= config.coolMs || !eligible.has(hostId) || hasReturnedSince(ctx, hostId, atMs)) continue;
-    // Stop watching a shard that is changing. Operations and operators also move leaders, which is no failure.
+    // Stop watching the transfer if its shard is changing. Operations and operators also move leaders, so a different
+    // leader would not mean that the transfer has failed.
     if (shard?.confirmed?.voters.has(replicaId) !== true || shard.tombstone || ctx.isChanging(shardId)) continue;
     if (leader === undefined || leader.info.replicaId === replicaId) watched.push(transfer);
     else if (!ctx.isLeaderChosen(leader)) recordFailure(ctx, backoffs, transfer);

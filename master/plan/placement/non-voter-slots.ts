@@ -62,8 +62,8 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 
 /**
  * True if a `cover` rule (a non-voting member on every matching host) applies to the host. That requires that the host
- * is in use. A host that joins or returns is covered from then on. A host that has not reported to this master yet
- * keeps its members, because it may only be slow to start.
+ * is in use. A host that joins or returns is covered from then on. A host that has not reported to this master yet is
+ * still covered, and so keeps its members, because it may only be slow to start.
  */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;

@@ -1,8 +1,10 @@
 /**
- * Tracks the shards whose voters are not spread as well as they could be: more of them share a machine, a zone, or a
- * value of a `vary` rule's label than the hosts in use (admitted, and neither draining nor removed) make necessary.
- * That depends only on the state of shard 0. So a shard is checked only when its record or the host records change, and
- * an unchanged shard costs nothing.
+ * Tracks the shards whose voters are not spread as well as they could be. In such a shard, more voters share a machine,
+ * a zone, or a value of a `vary` rule's label than is necessary with the hosts in use. For example, three voters run in
+ * two zones although three zones are available. A host is in use if it is admitted, and neither draining nor removed.
+ *
+ * The result depends only on the state of shard 0. So a shard is checked only when its record or the host records
+ * change, and an unchanged shard costs nothing.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";

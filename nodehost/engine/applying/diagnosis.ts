@@ -91,7 +91,7 @@ export class ApplyDiagnosis {
       if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#voters?.delete(id);
     this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
     const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= STALLED_MS;
-    // A follower that saves or restores a snapshot keeps no client waiting.
+    // A follower does not count as stuck while it saves or restores a snapshot, because it keeps no client waiting.
     const isStuck = nowMs - this.#standsSinceMs >= STUCK_MS && (isLeader || !isSnapshotting);
     this.kind = isStalled ? "stalled" : isStuck ? "stuck" : this.#isSlow ? "slow" : undefined;
     this.needsEvidence = stands || this.#isSlow || symptoms.isOftenLate;

@@ -137,10 +137,12 @@ export class HostWatch {
   }
 
   /**
-   * A quiesced replica exchanges no heartbeats, so its own record of the last contact with its peers is outdated. This
-   * method updates that record from the last contact with their hosts. Must precede any input that may wake the
-   * replica. For a follower, the contact with its leader is the last time at which the leader's host confirmed, with a
-   * matching digest, that the shard is still quiesced.
+   * Updates a quiesced replica's record of the last contact with its peers. Such a replica exchanges no heartbeats, so
+   * that record is outdated, and the last contact with the peers' hosts is used instead. Call this before any input
+   * that may wake the replica.
+   *
+   * For a follower, the contact with its leader is the last time at which the leader's host confirmed that the shard is
+   * still quiesced. It does so with a pulse whose digest matches this host's records (see `HostWatch`).
    */
   inform(replica: WatchedReplica): void {
     const { raft, watched, shardId } = replica;

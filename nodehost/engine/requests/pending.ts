@@ -48,7 +48,7 @@ export class PendingProposals {
     return this.#nextSequence;
   }
 
-  /** Number of open commands. An upper bound: it includes completed ones between open ones. */
+  /** An upper bound for the number of open commands. It also counts completed commands that lie between open ones. */
   get size(): number {
     return this.#nextSequence - this.#firstSequence;
   }
@@ -68,7 +68,9 @@ export class PendingProposals {
     return this.#slots.some((request) => request?.resubmittable !== undefined);
   }
 
-  /** Assigns a sequence to each of the last `count` commands of `request`. Returns the first one. */
+  /**
+   * Assigns a sequence number to each of the last `count` commands of `request`. Returns the first of these numbers.
+   */
   add(request: RequestState, count = request.count): number {
     const first = this.#nextSequence;
     request.firstSequence = first - (request.count - count);

@@ -109,7 +109,8 @@ export class FeedPage {
       }
       [offset, afterKey] = [item.end, undefined];
     }
-    // The listing has its own byte budget, because objects that change constantly could fill every page.
+    // Reset the byte counts, so that the listing has a budget of its own. Otherwise objects that change constantly
+    // could fill every page, and the listing would never advance.
     [this.#bytesMax, this.#stateBytes, this.#rowBytes] = [FEED_PAGE.bytes, 0, 0];
     return { offset, afterKey, listing: listing && this.#list(listing) };
   }

@@ -253,7 +253,10 @@ function answerOf(result: unknown, { call, machine }: Request): ObjectAnswer {
   return { value: encodeValue(result, call.name), index: machine.index };
 }
 
-/** Lists keys with this prefix. They are adjacent in key order, and follow the key that equals the prefix. */
+/**
+ * Lists one page of the keys that begin with `prefix`. Such keys are adjacent in key order, and begin with the key that
+ * equals the prefix. That key is looked up separately, because `machine.keys` lists only the keys after a given one.
+ */
 function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
   if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
   const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];

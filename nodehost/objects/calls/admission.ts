@@ -153,7 +153,8 @@ export class Admission {
     try {
       return this.#rights.admits(method.definition, call);
     } catch (error) {
-      // An earlier attempt of this command was applied, so its caller must not be told that it was rejected.
+      // Do not throw if an earlier attempt of this command was applied, because its caller must not be told that the
+      // command was rejected.
       if (method.kind === "command" && this.#wasAnswered(call)) return false;
       throw this.#counted(error, call, method);
     }

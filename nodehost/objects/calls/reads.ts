@@ -277,7 +277,10 @@ export class Reads {
     return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
   }
 
-  /** Calls `admit` now, and again when the result is needed after the definition of the type was replaced. */
+  /**
+   * Calls `admit` now, and returns a function that returns its result. If the definition of the type has been replaced
+   * in the meantime, that function first calls `admit` again.
+   */
   #perDefinition<T>(type: string, admit: () => T): () => T {
     const { definitions } = this.#replica.machine;
     let [admitted, definition] = [admit(), definitions.get(type)];

@@ -133,10 +133,11 @@ export class EffectObjectCalls {
     const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
     if (call.shardId !== shardId) {
       const answer = await peers.call(call, { timeoutMs: leftMs(), signal });
-      // Delay the answer while a backup holds this shard (state/holds.ts). The backup may have snapshotted the other
-      // shard before this call, so that snapshot lacks the call. It snapshots this shard during the hold, so if the
-      // effect ended now, this snapshot would lack the effect. A restore would then have neither the call nor an effect
-      // that repeats it.
+      // Delay the answer while a backup holds this shard (state/holds.ts). Otherwise the call could be lost:
+      // 1. The backup snapshots the other shard before this call, so that snapshot lacks the call.
+      // 2. The effect gets its answer, and ends.
+      // 3. The backup snapshots this shard during the hold, so that snapshot lacks the effect.
+      // A restore would then have neither the call nor an effect that repeats it.
       while (this.#isHeld && env.now() < endMs && !signal.aborted) await pause(env.timers, HOLD_POLL_MS, signal);
       return answer;
     }

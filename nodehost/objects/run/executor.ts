@@ -72,7 +72,8 @@ const IDLE_QUEUES = 1024;
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 /**
  * A placeholder answer for an effect that calls its own object after that object was removed. It becomes `removedError`
- * only after the outcome is committed, which proves that the removal was not a stale read.
+ * only after the outcome is committed. Until then, this replica may have found the object missing only because its
+ * state was stale.
  */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
@@ -405,8 +406,8 @@ export class Executor {
       const next = this.#accepts === "nothing" ? undefined : this.#nextOf(queue);
       if (next !== undefined) {
         const nextBytes = argumentBytesOf(next);
-        // If this command must wait for space in the log, all later objects wait too. Otherwise calls with more time
-        // left would starve it.
+        // If this command must wait for space in the log, all later objects wait too. Otherwise their calls, which may
+        // have more time left before their deadlines, would keep taking the space and starve this command.
         isLogBusy = !capacity.fitsInLog(next.arrival, nextBytes, this.#clockMs) && !this.#wasApplied(next.work);
         if (isLogBusy || !capacity.hasRoom(bytes + nextBytes)) {
           this.#ready.push(queue);
@@ -574,7 +575,10 @@ export class Executor {
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
-  /** Returns the tasks in `rest` to the scheduler, so that no later task overtakes the first one. */
+  /**
+   * Hands the tasks in `rest` back to the scheduler without running them. The first of them cannot run yet, and the
+   * later ones must not overtake it.
+   */
   #defer(rest: readonly Pending[], backpressure: Backpressure | undefined): void {
     for (const pending of rest) {
       if ("call" in pending.work || !pending.open) continue;

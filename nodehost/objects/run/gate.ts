@@ -53,7 +53,7 @@ export const GATE = {
   follow:          row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
   find:            row(["runs",  "waits",   "refused",   "skips", "skips",   "runs"]),
   keys:            row(["runs",  "waits",   "refused",   "skips", "runs",    "runs"]),
-  // Tasks. A message may be an ask or a reply, and a timer may be an alarm.
+  // Tasks. `message` also covers asks (messages that expect a reply) and their replies, and `timer` also covers alarms.
   message:         row(["waits", "waits",   "forwarded", "waits", "waits",   "waits"]),
   timer:           row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
   result:          row(["waits", "waits",   "forwarded", "runs",  "waits",   "waits"]),
@@ -64,7 +64,8 @@ export const GATE = {
   delivery:        row(["runs",  "refused", "refused",   "runs",  "runs",    "refused"]),
   // Background maintenance: building indexes, removing unreferenced rows, and committing the shard's time.
   upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
-  // Operations: on many objects, such as an import; on one object; and the admin requests of splits and backups.
+  // Operations (admin/shard-operations.ts). A `shardOperation` concerns many objects, as an import does, and an
+  // `objectOperation` one object. `control` covers the admin requests of splits and backups.
   shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
   objectOperation: row(["runs",  "waits",   "forwarded", "runs",  "runs",    "refused"]),
   status:          row(["runs",  "runs",    "refused",   "runs",  "runs",    "runs"]),
@@ -168,7 +169,7 @@ export function taskVersionBlockReason(
   return `${what}: it runs when you deploy version ${version} or later, or use object drop`;
 }
 
-/** True if the task has waited for a version that this host has. */
+/** True if the task has been waiting for a newer version of its object type, and this host has that version. */
 export function isAwaitedVersionAvailable(machine: ShardMachine, task: Task): boolean {
   if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
   return taskVersionBlockReason(machine, task, machine.find(task.type, task.key)) === undefined;

@@ -84,7 +84,7 @@ export interface ReplicaPort {
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Starts a background snapshot that replaces the older snapshot and the log. Undefined without a disk. */
   compact?(): void;
-  /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host. */
+  /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host, as in `TestObjects`. */
   readonly slices?: CallScheduler;
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;

@@ -12,8 +12,8 @@ import type { RequestResult } from "../../engine/index.js";
 import type { ReplicaPort } from "./replica-port.js";
 
 /**
- * How long the proposal is retried. A slow task blocks its host, so another replica is elected, which runs the task
- * again. The task may thus block each host in turn, and meanwhile the shard mostly has no leader.
+ * How long the proposal is retried. The time is long because the shard may have no leader for most of it: a slow task
+ * blocks its host, so another replica is elected, which runs the task again. The task may thus block each host in turn.
  */
 const KEEP_MS = 60_000;
 const PAUSE_MS = 20;

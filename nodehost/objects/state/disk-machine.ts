@@ -325,8 +325,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   /**
    * Reopens the file of a retired shard (the parent of a finished split) to shrink it. LMDB never shortens a file, but
-   * opening a file that is mostly free rewrites it. A retired shard reads nothing from its file, so it keeps running
-   * meanwhile. The rewritten file has only a few pages, so the rewrite need not queue behind those of other shards.
+   * when the store opens a file that is mostly free, it rewrites that file. A retired shard reads nothing from its
+   * file, so it keeps running meanwhile. The rewritten file has only a few pages, so the rewrite need not queue behind
+   * the rewrites of other shards.
    */
   async #replaceFile(old: DiskStore): Promise<void> {
     this.#mirror = undefined;
@@ -377,7 +378,7 @@ async function* whileWriting(source: SnapshotSource, disk: DiskStore, fullness: 
     await writing;
     await disk.write(false);
   } finally {
-    // Only one write may run at a time, also after a restore that has failed.
+    // Wait for the write in flight even if the restore has failed, because only one write may run at a time.
     await writing?.catch(() => {});
   }
 }

@@ -16,6 +16,7 @@ import { writeTask } from "./task-store.js";
 const PREFIXES = ["head", "clients", "tasks", "sent", "givenUp"];
 const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 
+/** Keeps a copy of the in-memory parts of a state machine, such as its tasks and stored answers, in a table on disk. */
 export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();

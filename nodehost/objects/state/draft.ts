@@ -57,6 +57,10 @@ interface ReadDate {
   readonly key: string;
 }
 
+/**
+ * One command's or query's view of an object's state. It hands out proxies that record changes without touching the
+ * original, and can then encode those changes.
+ */
 export class Draft implements DraftNodeOwner {
   /** All parts except the root that the command has accessed, keyed both by their originals and by their proxies. */
   #parts: Map<unknown, DraftNode> | undefined;
@@ -247,7 +251,10 @@ export class Draft implements DraftNodeOwner {
     if (!this.#write(writer, part)) writer.cut(start);
   }
 
-  /** Describes the new array as runs of the old one and new values, then writes the changes within old elements. */
+  /**
+   * Encodes the new array as a sequence of ranges that are copied from the old array (runs), and of new values. Then
+   * writes the changes within the copied elements.
+   */
   #writeArray(writer: ValueWriter, original: readonly unknown[], copy: readonly unknown[]): void {
     const sources = this.#sources(original, copy);
     if (copy.length !== original.length || sources.some((source, i) => source !== i)) {

@@ -2,12 +2,13 @@
  * A table in memory whose values are stored encoded, as strings with one character per byte. A tree of JavaScript
  * values takes several times as much heap, and every garbage collection has to visit each of its parts. So a value is
  * decoded only when it is used, and stays decoded while it is in a `SlotCache`. It is encoded again when the cache
- * evicts it, or for a view. Small values share their strings (pages.ts). The form that a value has outside the cache is
- * its "resting" form.
+ * evicts it, or for a view. Small values are packed into shared strings, called pages (pages.ts).
  *
- * Invariants: no reader can tell a value's resting form. If encoding would save almost no heap, as with a Uint8Array or
- * a long string, the resting form is the tree. `footprint` counts each value in its resting form, and the cache counts
- * the additional memory.
+ * The form that a value has outside the cache is its "resting" form. That is normally the encoding. If encoding would
+ * save almost no heap, as with a Uint8Array or a long string, the resting form is the tree.
+ *
+ * Invariants: no reader can tell a value's resting form. `footprint` counts each value in its resting form, and the
+ * cache counts the additional memory.
  */
 
 import type { NextStep } from "../../../shared/scheduling/sliced.js";
@@ -44,7 +45,10 @@ const REMEASURE = { share: 1 / 8, sizes: 4, leastBytes: 256 };
 export interface ObjectCodec<Value> extends ValueCodec<Value> {
   /** Equals `hash` of the decoded value. */
   hashEncoded(prefix: string, key: string, bytes: Uint8Array): number;
-  /** Returns a lower bound for the heap bytes that `memoryOf` would count, without decoding the value. */
+  /**
+   * Returns a lower bound for the heap bytes that `memoryOf` would count. Unlike `memoryOf`, it does not decode the
+   * parts of the value that are still encoded, such as an object's state.
+   */
   leastHeapOf?(value: Value): number;
 }
 
@@ -204,6 +208,7 @@ class Slot<Value> extends CachedSlot {
   }
 }
 
+/** A table in memory that keeps its values encoded, and decodes them into a `SlotCache` while they are in use. */
 export class ObjectTable<Value> implements Table<Value> {
   /** Counts new values, and the first change of each value after its decoding. */
   coldChanges = 0;
@@ -269,9 +274,9 @@ export class ObjectTable<Value> implements Table<Value> {
   }
 
   /**
-   * Sets a value from its encoding. `leastHeapBytes` is a lower bound for the size of the decoded value. The value is
-   * decoded only if, by that bound, the decoded form could be small enough to be stored instead of the encoding. Small
-   * values load fastest in key order.
+   * Sets a value from its encoding. `leastHeapBytes` is a lower bound for the size of the decoded value. If that bound
+   * already shows that the encoding is the better form to store, the value is not decoded. Small values load fastest in
+   * key order.
    */
   load({ prefix, key, value: bytes }: Entry<Uint8Array>, leastHeapBytes: number): void {
     const [kind, found, { length }] = [this.#kind, this.#prefix(prefix), bytes];

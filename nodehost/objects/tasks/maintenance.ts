@@ -23,6 +23,10 @@ const STAGED_POLL_MS = 60_000;
 const FULL_POLL_MS = 1_000;
 const STAGED_PER_ENTRY = 1_000;
 
+/**
+ * The background job that maintains a shard's data: it builds indexes, counts objects by version, and removes
+ * unreferenced and abandoned rows.
+ */
 export class Maintenance {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;

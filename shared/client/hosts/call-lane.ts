@@ -52,8 +52,8 @@ export interface QueuedCall {
   readonly isRepeatable?: boolean;
   /**
    * True if this is a retry of a call that was accepted before. The queue does not reject a retry on arrival, so only
-   * its timeout ends its wait. The retries of a burst arrive late and with little time left, and would otherwise look
-   * like a lasting overload.
+   * its timeout ends its wait. The retries of a burst arrive late and with little time left. If the queue checked them
+   * like new calls, they would look like a lasting overload.
    */
   readonly isRetry?: boolean;
   /**

@@ -92,9 +92,10 @@ export interface ObjectReply extends ObjectAnswer {
 }
 
 /**
- * The state of one call on a call stream, from when it is queued until it is answered. This is a class and not an
- * object literal: when many calls wait, V8 would allocate all objects of that literal in the old generation, even for
- * rejected calls.
+ * The state of one call on a call stream, from when it is queued until it is answered.
+ *
+ * This is a class and not an object literal because of V8's pretenuring. When many calls wait, their objects live long,
+ * and V8 would then allocate all objects of that literal in the old generation, even those of rejected calls.
  */
 export class OpenCall<Content = unknown, Result = never> implements QueuedCall, AttemptState {
   readonly shardId: ShardId;

@@ -154,8 +154,8 @@ export class CallIdAllocator {
     send: (id: CallId, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const endMs = this.now() + timeoutMs;
-    // A repeat may start at the very end of the `objectCallLatestMs` period. Add the timeout, so that it still finds
-    // the stored answer.
+    // Another process may repeat the command at the very end of the `objectCallLatestMs` period, and its attempts then
+    // last for up to the timeout. Add the timeout, so that they still find the stored answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
       const isFresh = this.now() - (this.#reported.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
@@ -168,7 +168,8 @@ export class CallIdAllocator {
         if (!this.learn(shardId, id, error)) throw error;
         if (ids < IDS_MAX && leftMs > 0) continue;
         if (isFresh) throw error;
-        // Report a timeout. The shard's error for `PASSED_MS` would say that the call is decades late.
+        // This attempt only asked for the shard's time, with the deadline `PASSED_MS`. Report a timeout, because the
+        // shard's own error would say that the call is decades late.
         const what = `shard ${shardId} did not take the command within ${timeoutMs} ms`;
         throw new OpError("DL_ERR_TIMEOUT", what, { outcome: "rejected" });
       }

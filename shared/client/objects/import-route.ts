@@ -57,8 +57,8 @@ export async function writePage(
       isUnsure = true;
     } catch (error) {
       if (!isOpError(error)) throw error;
-      // The parent shard had already written the page, and its answer was lost. Send the original page again to get the
-      // stored answer: a shard that has the answer writes nothing.
+      // The call id is already used: the parent shard had written the page before the split, and its answer was lost.
+      // Send the original page again to get the stored answer. A shard that has the answer writes nothing.
       if (error.code === "DL_ERR_CALL_ID_REUSED") return await storedAnswer(shards, child, write);
       throw isUnsure ? errorWithOutcome(error, "unknown") : error;
     }
