@@ -87,8 +87,8 @@ function holdsSockets(folder: string): Promise<boolean> {
 }
 
 /**
- * Removes the `run` directory or link, but only the files that this module creates. If the data directory was copied,
- * the link may lead to the sockets of a running process, which are left alone.
+ * Removes the `run` directory or link. Inside it, only the files that this module creates are removed. If the data
+ * directory was copied, the link may lead to the sockets of a running process, which are left alone.
  */
 async function removeRun(run: string): Promise<void> {
   const found = await lstat(run).catch(() => undefined);

@@ -151,7 +151,7 @@ export class BackupOperations {
     }
   }
 
-  /** Some keys of the objects of a shard, from one of its replicas. */
+  /** Returns a sample of the keys of a shard's objects, which it gets from one of the shard's replicas. */
   async someKeys(shardId: ShardId): Promise<string[]> {
     const { env, view, access, signal } = this.#context();
     const hosts = new BackupHosts(view, access, signal, env.timers);

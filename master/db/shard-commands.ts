@@ -14,7 +14,7 @@ import {
 } from "./state/records.js";
 import type { ReplicaLocation, ShardSpec } from "./state/types.js";
 
-/** A shard to recover from one replica. */
+/** A shard to recover from one surviving replica, after the loss of its quorum. */
 export interface ShardToRecover {
   readonly shardId: ShardId;
   readonly survivor: ReplicaLocation;
@@ -27,7 +27,7 @@ export interface ShardToRecover {
 export type ShardLifecycleCommand =
   /**
    * Starts the recovery of all listed shards, or of none if an entry is invalid. The shards' open operations are
-   * canceled, and `lostHosts` are declared lost, so that they no longer block repairs.
+   * canceled. `lostHosts` are declared lost, so that the silence of these hosts no longer blocks repairs.
    */
   | {
       readonly kind: "recoverShards";

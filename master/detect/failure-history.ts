@@ -1,7 +1,7 @@
 /**
  * The recent failures of one host: its crashes, and the outages in which its peers could not reach it. They show how
  * reliable the host has been recently, which its last report cannot show. All times are on the effective clock
- * (clock.ts).
+ * (clock.ts), which advances only while this master can receive reports.
  */
 import type { DetectTiming } from "./timing.js";
 

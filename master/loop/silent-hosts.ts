@@ -2,9 +2,10 @@
  * Sends API probes: asks the hosts that are silent on NATS which replicas they run. It asks on their API port, and also
  * through other hosts, because the link from this master may be broken. The detector gets the results.
  *
- * Invariants: an answer counts only if it has the ids of the host and of the deployment. An answer is not a report. It
- * only keeps the masters from declaring a quorum lost, giving up a replica or removing the host, and never causes an
- * action.
+ * Invariants:
+ * - An answer counts only if it has the ids of the host and of the deployment.
+ * - An answer does not count as a report, and never causes an action. It can only prevent one: it keeps the masters
+ *   from declaring a quorum lost, giving up a replica or removing the host.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";

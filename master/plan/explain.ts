@@ -26,6 +26,7 @@ export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, st
   return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }
 
+/** Describes one shard for operators, in lines of text: its state, its members, and why the planner takes no action. */
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];

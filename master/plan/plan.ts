@@ -3,11 +3,20 @@
  * function. It is level-triggered: it looks at the current state and not at past events, so a lost action is simply
  * planned again.
  *
- * The actions are planned in this order: update the host registry and confirmed memberships → create shards → restart
- * replicas in place → continue open operations → open new operations, first for the shards that are closest to losing
- * their quorum → move leaders off hosts that are taken out of use → stop and remove zombies (replicas that are not
- * members) → move replicas off hosts that are nearly full → follow the operator's custom planner module → balance
- * leaders → balance replicas. Dead hosts are removed if `removeDownAfter` is set.
+ * The actions are planned in this order:
+ * 1. Update the host registry and the confirmed memberships.
+ * 2. Create shards.
+ * 3. Restart replicas in place.
+ * 4. Continue open operations.
+ * 5. Open new operations, first for the shards that are closest to losing their quorum.
+ * 6. Move leaders off hosts that are taken out of use.
+ * 7. Stop and remove zombies (replicas that are not members).
+ * 8. Move replicas off hosts that are nearly full.
+ * 9. Follow the operator's custom planner module.
+ * 10. Balance leaders.
+ * 11. Balance replicas.
+ *
+ * Dead hosts are removed if `removeDownAfter` is set.
  *
  * Without a connection to NATS the planner plans nothing. DetectorView describes the other restrictions.
  */

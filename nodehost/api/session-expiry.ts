@@ -15,8 +15,8 @@ import { SERIES_UNREGISTER } from "../../shared/types/session.js";
 import { type Engine, type Replica, RequestState } from "../engine/index.js";
 
 /**
- * The ages of sessions are increased this many times per session timeout. The time in between is a period. A session
- * expires up to one period late.
+ * How many times per session timeout the ages of the sessions are increased. The time between two increases is called a
+ * period. A session expires up to one period late: with a timeout of 8 minutes, up to 1 minute.
  */
 const PERIODS = 8;
 /** Sessions that a host closes at a time, so that expiry leaves capacity for the proposals of clients. */

@@ -271,9 +271,9 @@ export class StateWatches {
       : reader.ifNew(found);
     if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
-    // The query blocked the host, which could receive no messages meanwhile, so that time does not count as silence of
-    // the leader. If that time did count and ended the watch, the client would retry the query on one host after
-    // another, and block each of them.
+    // The query has blocked the host, which could receive no messages meanwhile. So do not count that time as silence
+    // of the leader. If it did count and ended the watch, the client would retry the query on one host after another,
+    // and block each of them.
     if (reader.costMs > POLL_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }

@@ -144,9 +144,11 @@ export class RoutedCalls {
 }
 
 /**
- * Relays the newest reply of a watch on another host, and counts the reply against the memory limit while it waits for
- * a slow reader. The generators that pass a reply on keep a reference to it while they wait, so the reply's data is
- * cleared after delivery, to free that memory.
+ * Relays the newest reply of a watch that runs on another host. While a reply waits for a slow reader, it counts
+ * against the memory limit.
+ *
+ * A reply's data is cleared after delivery. Otherwise its memory would not be freed, because the generators that pass a
+ * reply on keep a reference to it while they wait for the next one.
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();

@@ -110,7 +110,8 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /**
-   * The implementations of `objectCalls` and `serveObjects`, for `drumline/objects`, which does not load them itself.
+   * The implementations of `objectCalls` and `serveObjects`. The entry point `drumline/objects` gets them from the
+   * host, and does not load them itself.
    * @internal
    */
   get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {

@@ -12,7 +12,10 @@ import {
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";
 
-/** The instance that a process runs. It is passed to the module's `start` function; see `startInstances`. */
+/**
+ * The instance that a process runs: one of several hosts that an application runs on one machine. It is passed to the
+ * module's `start` function; see `startInstances`.
+ */
 export interface Instance {
   /** Number of this instance, starting at 1. */
   readonly number: number;

@@ -17,7 +17,7 @@ import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 
-/** "witness": the replica has no state machine. */
+/** The kind of a replica's state machine. A "witness" has no state machine. */
 export type MachineKind = "memory" | "concurrent" | "onDisk" | "witness";
 
 /** Written before a replica first runs. Its presence means that the replica was started on this host. */
@@ -120,9 +120,9 @@ export interface LogDb {
   /** WAL sequence of the last durable write. */
   durableSequence(): number;
   /**
-   * Blocks that cover [first, last], clipped to that range, up to about `maxBytes` but at least one block. Verifies
-   * their checksums. DL_ERR_LOGDB_CORRUPT if a block is damaged, DL_ERR_INVALID_ARGUMENT if the range is not in the
-   * log.
+   * Reads the blocks that cover [first, last], clipped to that range, and verifies their checksums. It returns up to
+   * about `maxBytes`, but at least one block. Rejects with DL_ERR_LOGDB_CORRUPT if a block is damaged, and with
+   * DL_ERR_INVALID_ARGUMENT if the range is not in the log.
    */
   read(key: ReplicaKey, first: Index, last: Index, maxBytes: number): Promise<readonly EntryBlock[]>;
   /**

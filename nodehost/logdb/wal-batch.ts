@@ -24,7 +24,7 @@ export interface Append {
   readonly hasBlocks: boolean;
   /** Writes all records and returns where the blocks are, in order. The replicas' logs do not change yet. */
   write(frame: FrameBuilder, place: FramePosition): WalRange[];
-  /** Call it when the frame is durable. Returns the removed replicas. */
+  /** Applies the updates to the replicas in memory. Call it when the frame is durable. Returns the removed replicas. */
   apply(ranges: readonly WalRange[]): readonly ReplicaKey[];
 }
 

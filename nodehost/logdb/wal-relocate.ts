@@ -91,8 +91,8 @@ export class Relocator {
   #stopped = false;
   #wake: () => void = () => undefined;
   /**
-   * Damaged blocks, which cannot be moved, and in `#pinned` the segments that have only such blocks left. Neither is
-   * tried again.
+   * `#damagedRanges` has the damaged blocks, which cannot be moved. `#pinned` has the segments in which only such
+   * blocks are left. Neither is tried again.
    */
   readonly #damagedRanges = new WeakSet<WalRange>();
   readonly #pinned = new WeakSet<Segment>();

@@ -18,9 +18,9 @@ import type { Segment } from "./wal-replica.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
- * Size of each write that fills a segment with zeros. The kernel caches a file in units as large as the writes that
- * created it, and accounts a partial write as a write of the whole unit. With large units, the I/O statistics would
- * overstate what the log writes.
+ * Size of each write that fills a segment with zeros. It is small on purpose. The kernel caches a file in units as
+ * large as the writes that created it, and accounts a later write to part of a unit as a write of the whole unit. With
+ * large units, the I/O statistics would overstate what the log writes.
  */
 const ZERO_PIECE_BYTES = 32 * 1024;
 /**
@@ -157,8 +157,8 @@ export class SegmentSet {
 
   /**
    * Creates an empty segment of at least `minBytes`, and adds it to the list. `roomLeft` returns the free bytes of the
-   * current segment. If possible, the new segment is written fast enough to be ready before they are used up. Rejects
-   * with DL_ERR_DISK_FULL if the disk is full.
+   * current segment. If possible, the new segment is zero-filled fast enough to be ready before the current one is
+   * full. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
   prepare(minBytes: number, roomLeft: () => number): Promise<Segment> {
     return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, roomLeft));
@@ -182,7 +182,9 @@ export class SegmentSet {
     return this.#inOrder(() => this.#trim());
   }
 
-  /** Commits other rows of the checkpoint store, in order with changes of the list. */
+  /**
+   * Commits rows of the checkpoint store other than the segment list. It runs in order with the changes of that list.
+   */
   commit(rows: readonly CheckpointChange[]): Promise<void> {
     return this.#inOrder(() => this.#commit("a checkpoint commit", rows));
   }
@@ -224,7 +226,8 @@ export class SegmentSet {
     this.#used.push(segment);
     if (spare !== undefined) this.#spares.splice(fit, 1);
     await this.#commitList([]).catch(async (error: unknown) => {
-      // No space for the list: the segment was never used, so keep it as a spare for the next attempt.
+      // If the disk has no space to commit the list, keep the segment as a spare for the next attempt. It was never
+      // used.
       if (!isDiskFull(error)) throw error;
       this.#used.pop();
       this.#spares.push(record);

@@ -1,13 +1,19 @@
 /**
  * Conformance check of a state machine with the given commands, for this project's tests and for applications.
  *
- * It finds: results or hashes that differ between two replicas, clock or randomness in `update`, command bytes kept
- * after the call, results that depend on batch boundaries, snapshots that lose or mix state or include updates made
- * after `prepareSnapshot`, recovery that depends on chunk boundaries, and use of a snapshot's external files after the
- * recovery. machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
+ * It finds:
+ * - results or hashes that differ between two replicas
+ * - use of the clock or of randomness in `update`
+ * - command bytes that are kept after the call
+ * - results that depend on batch boundaries
+ * - snapshots that lose or mix state, or include updates made after `prepareSnapshot`
+ * - recovery that depends on chunk boundaries
+ * - use of a snapshot's external files after the recovery
+ *
+ * machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
  *
  * Invariant: the check only does to a state machine what a host can do, so a correct state machine has no problems. For
- * example, it never recovers from a snapshot that is older than its state.
+ * example, it never makes a state machine recover from a snapshot that is older than its state.
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.js";

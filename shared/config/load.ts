@@ -218,7 +218,8 @@ function instanceMismatches(c: Configs["nodehost"]): string[] {
     if (c[key] === undefined) continue;
     problems.push(`${key} names one host, but instances is ${instances}: give host and ports instead`);
   }
-  // `httpAddress` is allowed with the port derived from `ports`, because it then only selects the interface.
+  // An `httpAddress` is allowed if its port is the one derived from `ports`, because it then only selects the network
+  // interface.
   const httpPort = ports === undefined || ports === 0 ? ports : ports + PORT_OFFSETS.http;
   if (httpAddress !== undefined && parseHostPort(httpAddress)?.port !== httpPort) {
     const what = `httpAddress names one host, but instances is ${instances}`;

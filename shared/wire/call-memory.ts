@@ -11,7 +11,8 @@ import { isBytes } from "../kinds.js";
 import { LIMITS } from "../limits.js";
 
 /**
- * Total size of the query answers that are produced in one iteration of the event loop. More would delay Raft messages.
+ * Once the query answers of one event loop iteration reach this total size, further queries wait for the next
+ * iteration. More would delay Raft messages.
  */
 const TURN_BYTES = 1024 * 1024;
 /** Answers up to this size are never dropped, because the limit on the number of open calls bounds their memory. */

@@ -31,10 +31,12 @@ export async function removeMaster(call: Call, word: string, flags: MasterChange
 }
 
 /**
- * Replaces a master. If the new master has a different address, it joins and becomes a voter before the old master is
- * removed. The exception is a dead old master, if the new vote would raise the quorum: adding a fourth voter to three,
- * for example, raises it from 2 to 3. The dead master is then removed before the new one votes. If the address is the
- * same, as after the loss of a disk, the old master is removed first, because an address can belong to only one member.
+ * Replaces a master. The order of the steps depends on the case:
+ * - If the new master has a different address, it normally joins and becomes a voter before the old master is removed.
+ * - If the old master is dead and the new vote would raise the quorum, the dead master is removed before the new one
+ *   votes. For example, adding a fourth voter to three raises the quorum from 2 to 3.
+ * - If the address is the same, as after the loss of a disk, the old master is removed first, because an address can
+ *   belong to only one member.
  */
 export async function replaceMaster(
   call: Call,

@@ -91,8 +91,8 @@ async function complete(directory: string, text: string) {
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
   for (const { shardId, checked } of entries) {
-    // Remove the export of a shard that failed. An earlier attempt to export its keyspace may have left an export that
-    // is inconsistent with the others.
+    // Verify each checked export, and remove the export of a shard that failed. An earlier attempt to export that
+    // shard's keyspace may have left an export that is inconsistent with the others.
     if (checked) await stored.verify(shardId);
     else await files.remove(path.join(directory, exportName(shardId)));
   }

@@ -15,7 +15,10 @@ const POLL_MS = 500;
  */
 const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
 
-/** The masters to ask, and the Raft addresses of those that the settings list. */
+/**
+ * The options of `showCluster`. `admin` calls the masters, and `listed` has the Raft addresses of the masters that the
+ * settings list.
+ */
 export interface StatusOptions {
   readonly admin: MasterClient;
   readonly listed: readonly string[];

@@ -172,8 +172,8 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
 
 /**
  * Imports a file of objects. A line with `ifRevision` replaces its object only if the object still has that revision.
- * The exit code is 1 if such an object was not replaced, so that a script can export it again and repeat its
- * correction.
+ * The exit code is 1 if such an object was not replaced. A script that corrects exported objects can then export the
+ * object again and repeat its correction.
  */
 export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<number> {
   const { replace = false, dryRun = false } = flags;

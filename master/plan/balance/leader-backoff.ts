@@ -53,7 +53,8 @@ function recordFailure(ctx: PlanContext, backoffs: Map<HostId, LeaderBackoff>, t
   const { shardId, hostId, atMs } = transfer;
   const last = backoffs.get(hostId);
   const lastMs = last === undefined ? 0 : last.untilMs - last.sinceMs;
-  // All transfers that were requested before the last backoff began count as one failure.
+  // Transfers that were requested before the last backoff began belong to the failure that caused it, so they do not
+  // lengthen the backoff again.
   const isNew = last === undefined || atMs > last.sinceMs;
   const forMs = isNew ? Math.min(Math.max(retryMs, BACKOFF_FACTOR * lastMs), timing.failCoolMaxMs) : lastMs;
   if (isNew) backoffs.set(hostId, { sinceMs: ctx.nowMs, untilMs: ctx.nowMs + forMs });

@@ -89,7 +89,8 @@ function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Dema
     return isInUse && (spec.region === "" || host.region === spec.region) && matchesHostFilters(host, filters);
   });
   return ["machine", ...(vary.length === 0 ? ["zone"] : vary.map(({ key }) => key))].map((key, at) => {
-    // For a `vary` rule, all hosts without the label form one domain. Otherwise each such host is a domain of its own.
+    // A domain is a set of hosts that count as having the same value of the label. For a `vary` rule, all hosts without
+    // the label form one domain. For the default labels `machine` and `zone`, each such host is a domain of its own.
     const domainOf = (host: HostRecord): string => labelOf(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
     const sizes = sizesOf(able.map(domainOf));
     let least = 1;

@@ -38,8 +38,8 @@ export function stepToTake(
   const [newMember, old] = [memberOf("join"), memberOf("remove")];
   if (newMember === undefined || old === undefined) return current;
   const promotion = newMember.role === "nonVoting" ? stepOf("promote") : undefined;
-  // While the new member is not live and not promoted, even a lost voter stays. If the new member fails, the old voter
-  // may still return with its data.
+  // Keep the old voter, even a lost one, while the new member is neither live nor promoted. If the new member fails,
+  // the old voter may still return with its data.
   if (!newMember.live && (promotion !== undefined || old.live)) {
     return { wait: { kind: "newcomerBehind", replicaId: newMember.replicaId } };
   }

@@ -3,8 +3,8 @@
  * Repairing a small shard is mostly waiting for reports and commits, so counting it like a large shard would leave the
  * hosts idle.
  *
- * Invariant: a weight of 1 stands for about `LARGE_BYTES` of small shards (at most twice that, if their snapshots and
- * their logs are equally large), so the limits also bound the bytes in flight.
+ * Invariant: small shards whose weights add up to 1 have about `LARGE_BYTES` in total, so the limits also bound the
+ * bytes in flight. They have at most twice that, if their snapshots and their logs are equally large.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../../db/index.js";

@@ -29,7 +29,8 @@ const STUCK_MS = 5_000;
  */
 const SLOW_FACTOR = 4;
 /**
- * A slow replica counts as recovered after this time without a late entry, because an idle replica gives no evidence.
+ * A slow replica counts as recovered once it has applied no entry late for this long. An idle replica gives no
+ * evidence, and would otherwise stay slow.
  */
 const SLOW_FORGET_MS = 10_000;
 /** Another voter's answer to a progress query counts as evidence for this long. */
@@ -111,8 +112,8 @@ export class ApplyDiagnosis {
 
   /**
    * True if the replica often applies late and another voter is much faster. A follower's delay affects clients only
-   * while the follower is holding back proposals. Any other follower therefore counts as slow only once its delay
-   * reaches `STALLED_MS`.
+   * while the follower is holding back proposals (`isHoldingBack`). A follower that is not holding back therefore
+   * counts as slow only once its delay reaches `STALLED_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;

@@ -172,10 +172,11 @@ function checkField(name: string, value: unknown, min: number, expected: string)
 }
 
 /**
- * Returns the default idle time after which a shard quiesces, that is, stops its heartbeats and timers. After a write,
- * the leader skips heartbeats for a third of an election timeout (raft/replication.ts). By default the shard quiesces
- * before that time ends, so that it never has to send heartbeats: the periodic liveness messages between hosts replace
- * them.
+ * Returns the default idle time after which a shard quiesces, that is, stops its heartbeats and timers.
+ *
+ * After a write, the leader skips heartbeats for a third of an election timeout (raft/replication.ts). By default the
+ * shard quiesces before that time ends, so that it never has to send heartbeats. From then on, the periodic liveness
+ * messages between hosts replace them.
  */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);

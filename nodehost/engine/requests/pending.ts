@@ -1,7 +1,7 @@
 /**
- * Tracks the open requests of one replica: proposals in a ring by sequence (assigned in order, completed mostly in
- * order), reads in batches by their ReadIndex key. Requests have no timers of their own; the host's tick checks their
- * deadlines.
+ * Tracks the open requests of one replica. Proposals are kept in a ring that is indexed by sequence number, because
+ * their numbers are assigned in order and they mostly complete in order. Reads are kept in batches, by the key of their
+ * ReadIndex request. Requests have no timers of their own; the host's tick checks their deadlines.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -273,8 +273,8 @@ export class PendingReads {
   }
 
   /**
-   * Fails the reads of the batch. If `isLeaderChange` is true, the reads with `awaitsTransfer` are queued again
-   * instead.
+   * Fails the reads of the batch. If `isLeaderChange` is true, the reads that wait through a leadership transfer
+   * (`awaitsTransfer`) are queued again instead.
    */
   drop(sequence: number, error: OpError, isLeaderChange = false): void {
     const batch = this.#asked.get(sequence);

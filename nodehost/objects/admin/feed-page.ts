@@ -212,8 +212,8 @@ export class FeedPage {
   }
 
   /**
-   * Marks the object as reset. The rows and timers that are already in the page hold current values, so they stay
-   * valid.
+   * Marks the object as reset: it was removed or replaced, and has lost its timers and the collections `names`. The
+   * rows and timers that are already in the page hold current values, so they stay valid.
    */
   #reset(draft: Draft, names: readonly string[]): void {
     draft.reset = true;

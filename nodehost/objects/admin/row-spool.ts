@@ -36,7 +36,10 @@ export class RowSpool {
   #file: number | undefined;
   #fileBytes = 0;
 
-  /** The file is in `spareDirectory` if the temporary directory cannot be written, as in a read-only container. */
+  /**
+   * The temporary file is created in `spareDirectory` if the system's temporary directory cannot be written, as in a
+   * read-only container.
+   */
   constructor(memoryBytes = MEMORY_BYTES, spareDirectory?: string) {
     this.#spareDirectory = spareDirectory;
     this.#memoryBytes = memoryBytes;

@@ -109,8 +109,8 @@ type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBack
 >;
 
 /**
- * The operations that have a handler here. The gRPC service answers `caller`, because only it knows the caller, and
- * `inside` wraps an effect's call to an object.
+ * The operations that have a handler here. Two have none. `caller` is answered by the gRPC service, because only that
+ * service knows the caller. `inside` only wraps an effect's call to an object, which calls/calls.ts handles.
  */
 type Handled = Exclude<OperationName, "caller" | "inside">;
 

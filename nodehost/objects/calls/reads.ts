@@ -306,7 +306,8 @@ export class Reads {
       checkStillRuns("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
-      // Processing the expiry changes the state, after which this callback runs again.
+      // If the object has expired, request that its expiry is processed, and send nothing yet. Processing the expiry
+      // changes the state, after which this callback runs again.
       if (expiry.blocksNow("watch", object)) {
         expiry.hurry(object);
         return UNCHANGED;

@@ -3,9 +3,9 @@
  * have no caller, skip `authorize`, and may run internal commands. Each is wrapped in a shard operation, which only
  * hosts and administrators may send, and has an id like any command, so it is applied once.
  *
- * Invariant: a call to the effect's own object names the incarnation (state/stored-object.ts) that started the effect,
- * so it never reaches an object that was removed and created again. Aborting the attempt cannot ensure that, because
- * the call may already be in flight.
+ * Invariant: a call to the effect's own object never reaches an object that was removed and created again. Such an
+ * object has a new id, its `incarnation` (state/stored-object.ts), and the call names the incarnation that started the
+ * effect. Aborting the effect's attempt cannot ensure the invariant, because the call may already be in flight.
  */
 
 import { OptionCheck } from "../../../shared/access/option-check.js";

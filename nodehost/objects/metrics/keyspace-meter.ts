@@ -292,7 +292,7 @@ function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: MethodR
   }
 }
 
-/** Adds up the rows of each object, and keeps those with most runs. */
+/** Adds up the run counts of each object over all `rows`, and keeps the objects with the most runs. */
 function hottest(rows: readonly KeyRow[]): KeyRow[] {
   const sums = new Map<string, KeyRow>();
   for (const row of rows) {

@@ -1,7 +1,7 @@
 /**
  * Limits how many effects run concurrently on a host, over all its shards, and lets them finish when the host stops. An
- * attempt occupies a concurrency slot from its claim until it ends or times out. Shards that wait for a slot are served
- * round-robin.
+ * attempt to run an effect occupies a concurrency slot from the moment at which the runner claims the effect until the
+ * attempt ends or times out. Shards that wait for a slot are served round-robin.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -175,7 +175,10 @@ const STALL_FACTOR = 2;
 export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */
   blockedAtMs = Number.NEGATIVE_INFINITY;
-  /** The recent stalls. A stall is dropped if another one is at least as long and is remembered at least as long. */
+  /**
+   * The recent stalls: the length `ms` of each, and until when it extends the lease. A stall is dropped if another one
+   * has at least the same `ms` and at least the same `untilMs`.
+   */
   #stalls: { readonly ms: number; readonly untilMs: number }[] = [];
 
   /** The time by which the lease is longer than `LEASE_MS`. */

@@ -81,8 +81,8 @@ const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value }
 export type MethodCall = ObjectCall &
   EffectCallMessage & {
     /**
-     * Called just before a command runs. If it returns an error, the call fails immediately, although the state that it
-     * has seen may not be committed.
+     * Called just before a command runs, to check `authorize`. If it returns an error, the call fails immediately,
+     * although the state that the guard has seen may not be committed.
      */
     readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
@@ -176,8 +176,8 @@ export class Executor {
   readonly #turns: ShardQueue;
   readonly #wait: QueueLoadShedder;
   /**
-   * The tasks of the current `runTasks` call that found no capacity for their messages, and the tasks queued behind
-   * them.
+   * The tasks of the current `runTasks` call that must wait because there is no capacity for the messages that they
+   * send, and the tasks queued behind them.
    */
   #blocked = new Map<Task, Backpressure>();
   /**
@@ -257,8 +257,8 @@ export class Executor {
   }
 
   /**
-   * Throws if the command would wait too long in the queue. Objects are served round-robin, so the estimate for an idle
-   * object does not include the whole backlog of a busy object.
+   * Throws if the command would wait too long in the queue. Objects are served round-robin. So for a command of an idle
+   * object, the estimated wait does not include the whole backlog of another, busy object.
    */
   #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: Arrival): void {
     const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
@@ -521,7 +521,8 @@ export class Executor {
     pending.runMs = Math.round(nowMs - this.#clockMs);
     this.#clockMs = nowMs;
     if (this.#replica.slices !== undefined) this.#wait.onServed(1, pending.waitMs, nowMs);
-    // A run without an outcome is never committed, so log it now if it was slow.
+    // A slow run is normally logged when the proposal of its outcome has ended. A run without an outcome is never
+    // proposed, so log it now if it was slow.
     if (pending.answer === undefined) this.#logIfSlow(pending, nowMs);
   }
 
@@ -593,7 +594,8 @@ export class Executor {
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
     const { machine, budgets, capacity } = this.#replica;
-    // Refuse before running the command. Otherwise retries would take CPU time from the snapshot that frees the log.
+    // Refuse before running the command. Otherwise its retries would keep running, and take CPU time from the snapshot
+    // that has to free space in the log.
     if (this.#accepts === "nothing") return capacity.refuse();
     const { answers, level } = machine;
     const bound = shardSupports(level, "boundAnswers") ? binding : undefined;

@@ -83,7 +83,10 @@ export function verdictOf(work: GatedActivity, shard: Shard): Verdict {
   return state === "open" ? "runs" : GATE[work][state];
 }
 
-/** True if the shard's state (open, paused, frozen or retired) lets this activity run now. */
+/**
+ * True if the shard's state lets this activity run now. The shard is open, paused (after a restore), frozen (during a
+ * split) or retired (after a split).
+ */
 export function mayRun(work: GatedActivity, shard: Shard): boolean {
   return verdictOf(work, shard) === "runs";
 }

@@ -29,7 +29,7 @@ export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions,
   return { deadlineMs: arrivedMs + timeoutMs, signal };
 }
 
-/** Finds and calls the other shards of a keyspace, for `send`. */
+/** Finds and calls the other shards of a keyspace, for example to deliver the messages that objects `send`. */
 export interface ObjectPeers {
   /** The shard that has this key in the keyspace of shard `from`. Undefined while that is not known. */
   shardOf(from: ShardId, key: string): ShardId | undefined;

@@ -1,7 +1,7 @@
 /**
  * The state machine of an object shard with its tables on disk. It applies the same entries and writes the same
- * snapshots as the in-memory state machine. Answers, alarms and messages stay in memory, and a third table mirrors
- * them.
+ * snapshots as the in-memory state machine. One table has the objects, and one has their rows. Answers, alarms and
+ * messages stay in memory, and a third table mirrors them.
  *
  * Invariants: each transaction stores the whole state at one log index, and later entries are replayed from the log. A
  * read that hits corrupt data fails only its own call. Once a change has hit corrupt data, the state in memory is
@@ -97,7 +97,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   /** The number of snapshots that are prepared but not saved yet. They read the file, so it must stay open. */
   #openViews = 0;
   #report: ((error: OpError) => OpError) | undefined;
-  /** The last read that hit corrupt data: the count of such reads, the error that was found, and the error thrown. */
+  /**
+   * Describes the last read that hit corrupt data. `reads` counts all such reads so far, `found` is the error that the
+   * store raised, and `thrown` is the error that was passed on to the caller.
+   */
   #damaged: { readonly reads: number; readonly found: OpError; readonly thrown: OpError } | undefined;
   /** The corruption error that interrupted a change. Once it is set, the state is unusable. */
   #broken: OpError | undefined;

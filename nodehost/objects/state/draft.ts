@@ -1,18 +1,25 @@
 /**
- * A draft is what a command changes: it looks like the state and behaves like it, but records changes instead of
- * making them. `changes` returns them as bytes, and `applyChanges` makes the next state from the previous one and these
- * bytes, on every replica. States themselves are never changed, so a snapshot or the next command may keep using one.
+ * A draft is what a command changes: it looks like the state and behaves like it, but records changes instead of making
+ * them. `changes` returns them as bytes, and `applyChanges` makes the next state from the previous one and these bytes,
+ * on every replica. States themselves are never changed, so a snapshot or the next command may keep using one.
  *
- *   changes   operations, then u8 0. A part is named by its position among the keys of the old object, or by its index
- *             in the array: set (u8 1): varint position, value · delete (2): varint position · into (3): varint
- *             position, changes of the part · add (4): text key, value · order (5, first in an array): the runs of the
- *             new array, then u8 0: copied (u8 1): varint start, varint count · new (u8 2): value
+ * The changes are encoded as a list of operations, followed by u8 0. Each operation begins with its code as a u8. A
+ * `position` names a part by its position among the keys of the old object, or by its index in the array.
+ *
+ *   1 set     varint position, value
+ *   2 delete  varint position
+ *   3 into    varint position, the changes of that part
+ *   4 add     text key, value
+ *   5 order   the runs of the new array, then u8 0. It is the first operation of an array. A run is either copied
+ *             from the old array (u8 1, varint start, varint count) or new (u8 2, value).
  *
  * Map, Set, Date and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
  *
- * Invariants: the next state equals what the same code leaves in a plain value, or the command fails with the path of
- * the problem. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
- * objects, only proxies and copies.
+ * Invariants:
+ * - The next state equals what the same code would leave in a plain value, or the command fails with the path of the
+ *   problem.
+ * - The state is a tree as `decodeValue` makes it: no part is in it twice.
+ * - The command never gets one of the state's own objects, only proxies and copies.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";

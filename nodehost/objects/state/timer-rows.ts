@@ -1,10 +1,14 @@
 /**
- * The timers that are not due yet, in the shard's table of rows. So they cost no work until their time, and on disk no
- * memory. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
+ * Stores the timers that are not due yet in the shard's table of rows. There they cost no work until their time, and no
+ * memory if the table is on disk. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
  *
- *   timers  incarnation of the object, name → varint time, message (entry.ts), possibly provenance (provenance.ts)
+ * Each line below shows a prefix, and then the key → value of its rows. `incarnation` identifies the timer's object.
+ *
+ *   timers  incarnation, name → varint time, message (entry.ts), possibly provenance (provenance.ts)
  *   due     time, incarnation, name → nothing
- *   held    incarnation, time, name → nothing. A timer that an import holds has this row instead of the one under `due`
+ *   held    incarnation, time, name → nothing
+ *
+ * A timer that an import holds back has a row under `held` instead of its row under `due`.
  */
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, prefixRange } from "../../../shared/objects/order.js";
@@ -13,7 +17,7 @@ import type { Table } from "../table/port.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
-/** This and the next constant are prefixes in the table of rows. The top of this file describes their rows. */
+/** The prefix of the timers in the table of rows. The top of this file describes the rows of each prefix. */
 export const TIMERS = "timers";
 /** The prefix of the rows for timers that an import holds back. They take the place of the rows under `due`. */
 export const HELD_TIMERS = "held";
@@ -60,8 +64,8 @@ export class TimerRows {
   }
 
   /**
-   * True if a timer is due. It reads the table only if the cached earliest time has passed and may also be stale. That
-   * time may be stale after the earliest timer was removed.
+   * True if a timer is due. It reads the table only if two things hold: the cached earliest time has passed, and that
+   * time may be stale because the earliest timer was removed.
    */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;

@@ -1,4 +1,4 @@
-/** The child process that checks the records of a DiskStore in use (nodehost/lmdb/live-check.ts). */
+/** The child process that checks the records of a DiskStore while it is in use (nodehost/lmdb/live-check.ts). */
 
 import { decodeValue } from "../../../shared/objects/value.js";
 import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";

@@ -210,7 +210,10 @@ class Slot<Value> extends CachedSlot {
 
 /** A table in memory that keeps its values encoded, and decodes them into a `SlotCache` while they are in use. */
 export class ObjectTable<Value> implements Table<Value> {
-  /** Counts new values, and the first change of each value after its decoding. */
+  /**
+   * Counts new values, and the first change of each value after its decoding. Such changes are much slower to apply
+   * than others, so this count goes into the estimate of what a replay of the log would cost.
+   */
   coldChanges = 0;
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #footprints = new FootprintTotals();
@@ -239,7 +242,8 @@ export class ObjectTable<Value> implements Table<Value> {
     const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";
-    // The footprint already includes the encoded string, so `count` must not add it again.
+    // The footprint already includes the encoded string. `count` subtracts `resting` before it adds the new size, so
+    // setting `resting` first keeps the string from being counted twice.
     slot.resting = bytes.length;
     slot.count(bytes.length);
     this.#cache.add(slot, SLOT_BYTES + roughHeapOf(bytes.length));
@@ -372,8 +376,8 @@ export class ObjectTable<Value> implements Table<Value> {
 }
 
 /**
- * Returns a point-in-time view of a prefix's entries: those in the pages in key order, then the others. Slots are
- * mutable, so their current values are captured now.
+ * Returns a point-in-time view of a prefix's entries: those in the pages in key order, then the others. A `Slot` (a
+ * decoded value in the cache) is mutable, so the current values of the slots are captured now.
  */
 function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): Iterable<Entry<Uint8Array>> {
   const paged = pages.view();

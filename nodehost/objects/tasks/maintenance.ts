@@ -1,9 +1,13 @@
 /**
- * The background maintenance of a shard's data, on the runner: declares the indexes of its code, builds them, counts
- * the objects from before feature level 4 by version, and removes unreferenced rows. One small entry is in flight at a
- * time, so calls are not starved.
+ * The background maintenance of a shard's data, on the runner. It does the following:
+ * - It declares the indexes that the runner's code defines, and builds them.
+ * - It counts the objects from before feature level 4, by version.
+ * - It removes unreferenced rows.
  *
- * The runner has the oldest code of the shard, so an index is declared only when all replicas have it.
+ * One small entry is in flight at a time, so calls are not starved.
+ *
+ * If the replicas have different versions of the code, the runner has the oldest (runner-election.ts). So an index is
+ * declared only when the code of all replicas defines it.
  */
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";

@@ -173,7 +173,8 @@ export class CallLane<Call extends QueuedCall> {
     const expectedMs = (waitedMs * (open + this.#weight)) / Math.max(1, first.ahead ?? 0);
     const isOverloaded = this.overload.covers(timeoutMs, nowMs);
     if (isOverloaded) return expectedMs > timeoutMs * OVERLOAD_WAIT_SHARE;
-    // A queue that is stalled, as during an election, says nothing about the throughput that follows.
+    // Trust the estimate only if the oldest call has waited long enough, and the queue has made progress meanwhile. A
+    // queue that is stalled, as during an election, says nothing about the throughput that follows.
     const isMeasured = waitedMs > timeoutMs * WAITED_SHARE && progressMs > first.askedMs;
     if (!isMeasured || expectedMs <= waitMaxMs(timeoutMs)) return false;
     this.#onset.noteRejection(timeoutMs, nowMs);

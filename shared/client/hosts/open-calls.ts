@@ -52,7 +52,8 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
   /** True if an earlier attempt of the call has failed; see `QueuedCall.isRetry`. */
   readonly isRetry?: boolean;
   /**
-   * Reports that the current attempt keeps waiting on an unresponsive host, which the attempt itself may have blocked.
+   * Reports that the current attempt stays on an unresponsive host instead of moving to another host. The attempt
+   * itself may be what blocks that host.
    */
   onHeld(): void;
   /** The current attempt was sent, and is given up without an answer. */
@@ -158,8 +159,8 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
    * True if the host is sent a longer timeout than the limit of this one attempt. The host needs the caller's whole
    * timeout to decide whether its backlog is too long for the call.
    *
-   * A host that forwards the call gets only the attempt's limit. The client cannot see that the target host is silent,
-   * so the forwarding host must end the attempt in time.
+   * The exception is a host that only forwards the call, which gets just the attempt's limit. The client cannot see
+   * whether the target host is silent, so the forwarding host must end the attempt in time.
    */
   get #outlastsAttempt(): boolean {
     return this.attemptMs < this.timeoutMs && !this.isForwarded;

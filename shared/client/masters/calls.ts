@@ -88,8 +88,8 @@ export class MasterCalls {
           failures.add(address, error);
         }
       }
-      // Retry only if a master has answered that there is no leader yet. If no master is reachable, waiting does not
-      // help.
+      // Retry only if a master has answered with a transient error, for example that there is no leader yet. If no
+      // master is reachable, waiting does not help.
       if (failures.busy === undefined || performance.now() + PAUSE_MS >= endMs) throw failures.last;
       await sleep(PAUSE_MS);
     }

@@ -2,13 +2,15 @@
  * The call ids with which shards deduplicate a client's commands. A shard applies each id once, and stores its answer
  * until the client confirms the id or the id's deadline (`latestMs`) has passed.
  *
- * That deadline is on the shard's clock, which differs from the client's estimate if the shard is ahead of the hosts,
- * or if the client was frozen. The shard then rejects the call and reports its time, and the client calls again with a
- * corrected id.
+ * That deadline is on the shard's clock, which the client can only estimate. The estimate is wrong if the shard's clock
+ * is ahead of the hosts' clocks, or if the client was frozen. The shard then rejects the call and reports its time, and
+ * the client calls again with a corrected id.
  *
- * Invariants: each id has a field `confirmed`, which lets a shard drop the stored answers up to that call number. It
- * never includes a number that may be sent again. A command gets another id only if no attempt with the first id can
- * have run. If such an attempt had run, the shard may have dropped its answer, and would run the command a second time.
+ * Invariants:
+ * - Each id has a field `confirmed`, which lets a shard drop the stored answers up to that call number. It never
+ *   includes a number that may be sent again.
+ * - A command gets another id only if no attempt with the first id can have run. If such an attempt had run, the shard
+ *   may have dropped its answer, and would run the command a second time.
  */
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -18,7 +20,7 @@ import type { CallId } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
 
-/** Time after the caller has stopped waiting in which a late attempt is still accepted. */
+/** How long after the caller has stopped waiting a late attempt is still accepted. */
 const MARGIN_MS = 30_000;
 const LATEST_MAX_MS = 270_000;
 /**
@@ -143,9 +145,10 @@ export class CallIdAllocator {
    * Sends a command with an idempotency key, from which the client id `client` is derived. Any process may repeat the
    * command under that id within `objectCallLatestMs`.
    *
-   * A shard whose clock is a few minutes ahead would accept the id, but drop the stored answer too early. So unless the
-   * shard has just reported its time, the first attempt has an expired deadline, which makes the shard reject it and
-   * report its time.
+   * The id's deadline decides how long the shard keeps the answer, so it must be computed from the shard's time.
+   * Otherwise a shard whose clock is a few minutes ahead would accept the id, but drop the stored answer too early. So
+   * unless the shard has just reported its time, the first attempt has an expired deadline, which makes the shard
+   * reject it and report its time.
    */
   async sendNamed<T>(
     shardId: ShardId,

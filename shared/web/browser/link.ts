@@ -18,9 +18,11 @@ import {
 import { decodeEnvelope, encode } from "./values.js";
 
 /**
- * The state of a browser client's connection. `connecting`: before the first connection, and after a lost one; calls
- * wait. `refused`: the server does not know the user; it lasts until `reconnect`. `closed`: the application has called
- * `close`, which is final.
+ * The state of a browser client's connection:
+ * - `connecting`: before the first connection, and after a lost one. Calls wait.
+ * - `open`: the client is connected.
+ * - `refused`: the server does not know the user. This state lasts until `reconnect`.
+ * - `closed`: the application has called `close`, which is final.
  */
 export type ConnectionState = "connecting" | "open" | "refused" | "closed";
 
@@ -77,7 +79,10 @@ const STABLE_MS = 5_000;
 const WELCOME_MS = 15_000;
 /** While the connection is probed, some message must arrive within this time. */
 const PROBE_MS = 4_000;
-/** After these events the network may have changed, so the link is probed. `visibilitychange` bubbles from the document. */
+/**
+ * After these events the network may have changed, so the link is probed. `visibilitychange` is fired at the document,
+ * but bubbles up to the global listener.
+ */
 const PROBE_EVENTS = ["online", "visibilitychange"];
 /** The connection counts as lost after this many heartbeat intervals without any message. */
 const SILENT_BEATS = 2.5;

@@ -1,10 +1,13 @@
-/** The counters and warnings of one `attach`. Warnings are rate-limited, so that no client can flood the log. */
+/**
+ * The counters and warnings of one gateway, which `attach` creates to serve browser clients. Warnings are rate-limited,
+ * so that no client can flood the log.
+ */
 import type { Env, Logger } from "../../env/env.js";
 import { oncePerMinute } from "../../env/line-budget.js";
 
 /**
- * The statistics of one `attach` gateway about its browser clients (pages). The first three are current values, and all
- * others only rise.
+ * The statistics of one `attach` gateway about its browser clients (pages). `pages`, `watches` and `upstreams` are
+ * current values. All other fields are counters, which only rise.
  */
 export interface PageStats {
   /** Open connections. */
