@@ -139,8 +139,9 @@ function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): bo
 }
 
 /**
- * Returns the command that deletes an unfinished restore after one of its shards is lost. All its shards are deleted,
- * because the others refer to the lost shard by its id. No client has seen them yet.
+ * Returns the command that deletes an unfinished restore after one of its shards is lost. All shards of the restore are
+ * deleted, because the other shards refer to the lost shard by its id. That is safe, because no client has seen them
+ * yet.
  */
 function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
   const reason = "a host of the unfinished copy is lost, and its restore begins again";

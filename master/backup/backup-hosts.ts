@@ -14,9 +14,9 @@ import type { ConsistentCutCalls, Pin } from "./keyspace-cut.js";
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
 /**
- * Timeout of one call, as a fraction of `holdMs`. That is the longest time for which shards block incoming messages
- * during a backup (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so a tenth per call lets it
- * try three replicas.
+ * Timeout of one call, as a fraction of `holdMs`, which is the longest time for which shards block incoming messages
+ * during a backup (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so a tenth per call lets a
+ * step try three replicas.
  */
 const ATTEMPT_SHARE = 1 / 10;
 

@@ -23,8 +23,8 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
   // An avoided reporter (one that gets no replicas because of its failures) may still have a broken link. Once its
-  // replicas have left, no leader notices that, but the reporter still cannot reach others. So its complaints about
-  // healthy hosts are ignored.
+  // replicas have left, no leader on another host notices the broken link, but the reporter still cannot reach others.
+  // So its complaints about healthy hosts are ignored.
   if (hasReported && reporter.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(reporter, target, nowMs)) target.failureHistory.recordUnreachable(fromMs, nowMs, target.reportedMs);
 }
@@ -55,8 +55,8 @@ export function updateFailingHosts(
   );
   if (troubled.length === 0) return [];
   const members = troubled.filter(({ registered }) => registered?.removed !== true);
-  // A host that dies can be marked as isolated just before it is found silent. It is dead then, so a host counts as cut
-  // off only while it still reports.
+  // A host that dies can be marked as isolated just before it is found silent. Such a host is dead, not cut off from
+  // its peers. So a host counts as cut off only while it still reports to the masters.
   const unsteady = members.filter(
     (host) => host.failureHistory.isUnsteady(nowMs) || (host.isCutOff(nowMs) && isStillReporting(host)),
   );

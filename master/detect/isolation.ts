@@ -15,7 +15,10 @@ export interface PeerConnectionAttempt {
   readonly from: HostId;
   readonly to: HostId;
   readonly connected: boolean;
-  /** True if the attempt has failed for long enough to count. */
+  /**
+   * True if the attempt has been failing for at least `reachMs`, and both hosts have been reporting steadily for that
+   * long. Only then does it count as a failure.
+   */
   readonly failed: boolean;
   readonly why: string;
 }

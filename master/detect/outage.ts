@@ -67,7 +67,8 @@ export class OutageGuard {
       // Compare with the smaller of the totals before the outage and now. The total may shrink as hosts stop being
       // expected, and grow as new hosts replace silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
-      // A host that fails after the others are back is an ordinary failure, which must not wait for an operator.
+      // Once enough hosts have been back, a host that fails afterwards is an ordinary failure, which must not wait for
+      // an operator. So `wereBack` keeps them counted as back, unless the failure is widespread again.
       const wereBack = this.#backSinceMs !== undefined;
       return this.#whileObserving(areBack || ((areReplaced || wereBack) && !observe), nowMs);
     }

@@ -151,6 +151,10 @@ export function planAdd(store: Store, raftAddress: string): MasterChange {
   return { replicaId, needed: true, plan };
 }
 
+/**
+ * On the leader: adds the master at this address to shard 0 as a non-voting member, unless it is a member already.
+ * `promoteMasters` gives it a vote later.
+ */
 export async function addMaster(store: Store, raftAddress: string): Promise<MasterChange> {
   const change = planAdd(store, raftAddress);
   if (!change.needed) return change;

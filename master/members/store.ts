@@ -90,7 +90,8 @@ export class Store {
       const first = start.how === "initial" ? members : [];
       const initial = new Map(first.map((m) => [m.replicaId, m.raftAddress]));
       const { replicaId } = start;
-      // If shard 0 has a leader, the deployment is not new, so `assumeNew` is ignored.
+      // `assumeNew` skips asking the other masters whether this replica has run before. If shard 0 has a leader, the
+      // deployment is not new, so the option is ignored.
       const isNew = assumeNew === true && start.how !== "join" && known?.led !== true;
       const snapshots = { snapshotEntries: 5_000, compactionOverhead: 1_000 };
       const config = { shardId: MASTER_SHARD, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };
@@ -181,7 +182,10 @@ export class Store {
     return decodeResult(result);
   }
 
-  /** Like `propose`, but also throws if the command is refused. Returns the id of the created object. */
+  /**
+   * Like `propose`, but also throws if the command is refused. Returns the id of what the command has created, such as
+   * an operation.
+   */
   async commit(command: Command): Promise<number> {
     const { code, id, detail } = await this.propose(command);
     if (code !== "ok") throw new OpError(code, detail);

@@ -126,9 +126,9 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
 }
 
 /**
- * True if this master has just become the leader, and has no report yet from the host of some member. After a cold
- * start that is true for all shards. They get only a minimal check, because computing their full status would delay the
- * processing of reports.
+ * True if this master has just become the leader, and has no report yet from the host of at least one member. After a
+ * cold start that is true for all shards. Such shards get only a minimal check (`passUnreported`), because computing
+ * their full status would delay the processing of reports.
  */
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;

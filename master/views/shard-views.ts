@@ -119,8 +119,8 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
 }
 
 /**
- * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. It
- * counts only while it is not healthy.
+ * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. A
+ * retired shard is left out of the count, unless it is not healthy.
  */
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
   const resting = [...db.splits.values()].filter(({ shardId }) => {

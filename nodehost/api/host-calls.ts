@@ -476,8 +476,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Opens a session; see `Session` for its use. After an unknown outcome call it again: the shard evicts unused
-   * sessions.
+   * Opens a session; see `Session` for its use. After an unknown outcome, simply call this method again. If the first
+   * call has opened a session after all, that does no harm, because the shard evicts unused sessions.
    */
   async syncGetSession(shardId: ShardId, options?: CallOptions): Promise<Session> {
     const session = this.newSession(shardId);
@@ -501,8 +501,10 @@ export abstract class HostCalls {
   /**
    * Proposes one command: bytes, or a string, which is encoded as UTF-8. The returned request settles once, as
    * completed, rejected, dropped, timeout, terminated or aborted.
-   * A session allows one proposal at a time. While its outcome is unknown, the same command may be proposed again.
-   * Throws DL_ERR_INVALID_SESSION. Rejected with DL_ERR_SESSION_NOT_FOUND or DL_ERR_SESSION_STALE.
+   *
+   * A session allows one proposal at a time. While the outcome of that proposal is unknown, the same command may be
+   * proposed again. The method throws DL_ERR_INVALID_SESSION, whereas DL_ERR_SESSION_NOT_FOUND and DL_ERR_SESSION_STALE
+   * are reported through the request, which is then rejected.
    */
   propose(session: Session, command: BytesInput, options?: ProposalOptions): RequestState {
     return this.calls.propose(session, command, options);

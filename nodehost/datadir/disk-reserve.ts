@@ -21,6 +21,7 @@ import {
 } from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
 
+/** The name of the file in the data directory that occupies space, so that the host can free it on a full disk. */
 export const RESERVE_FILE = "reserve";
 
 const MIB = 1024 * 1024;
@@ -103,7 +104,10 @@ export class DiskReserve {
     return this.#polling;
   }
 
-  /** Stops polling, and tries to restore the piece of the file that the next start needs. Never rejects. */
+  /**
+   * Stops polling. If the host is using the reserve, tries to grow the reserve file back to `START_BYTES`, which the
+   * next start needs. Never rejects.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();

@@ -21,11 +21,14 @@ const COMMITS = 4;
 const ABORTED_BYTES = 4 * 1024 * 1024;
 const KEY = Buffer.from("~");
 /**
- * Distance between the bytes of a value that are read. It is at most a page, so that every page of the value is
- * touched.
+ * Only one in this many bytes of a value is read. The stride is at most the size of a page, so that every page of the
+ * value is touched.
  */
 const STRIDE_BYTES = 512;
-/** Copies neither keys nor values. A value is read as a sum of its bytes. */
+/**
+ * The encoders for lmdb. Reading only has to touch the pages, so they copy neither keys nor values. A value is decoded
+ * as the sum of a sample of its bytes (`STRIDE_BYTES`).
+ */
 const CODING = {
   keyEncoder: {
     readKey: () => KEY,

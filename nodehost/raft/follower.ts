@@ -1,7 +1,10 @@
 /**
- * Handles the leader's messages on a follower. The commit index never passes `verified`, the last index known to match
- * this leader's log (P02, R8), an acknowledgement covers only entries that are verified and durable (P08, R9), and
- * committed entries are never removed (P28). Contradictory messages are counted and ignored.
+ * Handles the leader's messages on a follower. Contradictory messages are counted and ignored.
+ *
+ * Invariants (P numbers refer to docs/internals/pitfalls.md, and R numbers to test/sim/raft/invariants):
+ * - The commit index never passes `verified`, the last index known to match this leader's log (P02, R8).
+ * - An acknowledgement covers only entries that are verified and durable (P08, R9).
+ * - Committed entries are never removed (P28).
  */
 import { defined } from "../../shared/assert.js";
 import {
@@ -71,8 +74,10 @@ export function handleReplicate(s: RaftState, m: ReplicateMessage): void {
 
 /**
  * True if the follower must drop new entries, because too many entries are in memory and applying the committed entries
- * will free some. If only uncommitted entries fill the memory, the follower must accept new ones. Only further entries
- * from a leader can commit or replace the uncommitted entries, so it would otherwise drop entries forever (R30).
+ * will free some.
+ *
+ * If only uncommitted entries fill the memory, the follower must accept new entries. Only further entries from a leader
+ * can commit or replace the uncommitted entries, so a follower that dropped new entries would drop them forever (R30).
  */
 function isBusy({ log, busyBytesMax }: RaftState): boolean {
   return log.busyBytes > busyBytesMax && log.applied < log.commit;

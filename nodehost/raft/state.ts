@@ -44,7 +44,10 @@ export interface OutputBuffer {
   promotions: readonly PromotionResult[];
 }
 
-/** Highest request sequence received from each member, and the process incarnation it belongs to. */
+/**
+ * For each member, the highest sequence number of the proposals that it has forwarded, and the process incarnation that
+ * the number belongs to. The leader uses it to detect duplicates.
+ */
 export type SeenSequences = LazyMap<ReplicaId, { incarnation: number; sequence: number }>;
 
 /**
@@ -79,6 +82,7 @@ export interface Promotion {
 /** `RaftDeps` without the log fields of `start`, because the constructor gets the log as an argument. */
 type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "hardState" | "membership" | "snapshot"> };
 
+/** All mutable state of one replica's Raft core. */
 export class RaftState {
   /** Distinguishes `RaftState` from `PackedRaftState`. Packing (row.ts) must account for every field below. */
   readonly packed = false;
@@ -198,20 +202,24 @@ export class RaftState {
 
   transfer: Transfer | undefined;
   /**
-   * Until this time, a missing leader is attributed to a leadership transfer in progress. Reset when a leader is known.
+   * Until this time, a replica that knows no leader assumes that a leadership transfer is in progress, and that it will
+   * soon learn of the new leader. Reset when a leader is known.
    */
   successorDueMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The promotions of non-voting members to voters. Empty unless this replica is the leader. */
   readonly promotions = new LazyMap<ReplicaId, Promotion>();
   /**
-   * Members that were requested as voters but joined as non-voting members (reconfig.ts). Only additions applied since
-   * the last start are known.
+   * Members that were requested as voters but joined as non-voting members (reconfig.ts). The leader promotes them
+   * automatically (promotion.ts). The set has only the additions that this replica has applied since its last start.
    */
   readonly joining = new Set<ReplicaId>();
   /** On a leader: number of the newest lease request, and the send times of the recent ones. */
   leaseRound = 0;
   leaseAsked = new LazyMap<number, TimeMs>();
-  /** On a leader: true if it must not use a read lease for the rest of this term, because it has sent TimeoutNow. */
+  /**
+   * On a leader: true if it must not use a read lease for the rest of this term, because it has sent TimeoutNow. The
+   * target of that message may be elected before the lease expires.
+   */
   leaseBarred = false;
   /** On a voter: when the read lease that it granted to a leader expires. It grants no vote before this time. */
   promisedUntilMs: TimeMs;

@@ -123,7 +123,8 @@ function addRefusal(m: Membership, change: ConfigChange): string | undefined {
   const { kind, replicaId, target } = change;
   if (m.removed.has(replicaId)) return `replica ${replicaId} was removed; its id cannot be used again`;
   const role = roleOf(m, replicaId);
-  // A promotion keeps the member's target and ignores the given one.
+  // A promotion keeps the member's target (its address), and ignores the target in the change. So that target needs no
+  // checks.
   if (role === "nonVoting" && kind === "addVoter") return undefined;
   if (role !== undefined) return alreadyText(replicaId, role);
   const wanted = normalizedTarget(target);
@@ -167,7 +168,10 @@ function changed(m: Membership, change: ConfigChange, index: Index): Membership 
   };
 }
 
-/** Returns the group with the member at `target`, or without it. Returns `group` itself if nothing changes. */
+/**
+ * Returns `group` with the member's address set to `target`, or without the member if `target` is undefined. Returns
+ * `group` itself if nothing changes.
+ */
 function withMember(
   group: ReadonlyMap<ReplicaId, Target>,
   replicaId: ReplicaId,

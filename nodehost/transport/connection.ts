@@ -152,7 +152,8 @@ export class Connection implements FrameSink, Closable {
     if (this.#state === "over") return;
     this.#core.counters.bytesSent += bytes.length;
     this.#over();
-    // Closing with unread input would reset the connection, and the last bytes could be lost.
+    // Keep reading instead of closing. Closing a socket with unread input would reset the connection, and the peer
+    // could lose the last bytes.
     this.#socket.end(bytes);
     this.#socket.resume();
     this.#deadline = this.#core.env.timers.after(this.#core.limits.lingerMs, () => this.#socket.destroy());

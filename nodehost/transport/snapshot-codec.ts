@@ -57,6 +57,9 @@ export function decodeSnapshotChunk(frame: Uint8Array): { readonly offset: numbe
   return { offset, bytes: r.bytes(r.remaining) };
 }
 
+/**
+ * Encodes the sender's last frame. `crcOfAll` is the CRC of the chunks' bytes, and `crc` computes the frame's own CRC.
+ */
 export function encodeSnapshotEnd(totalBytes: number, crcOfAll: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, FrameKind.SnapshotEnd);
@@ -72,6 +75,7 @@ export function decodeSnapshotEnd(frame: Uint8Array): { readonly totalBytes: num
   return end;
 }
 
+/** Encodes the frame with which the receiver tells the sender the byte offset of the first chunk to send. */
 export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
   const start = beginFrame(w, FrameKind.SnapshotGoOn);
@@ -80,6 +84,7 @@ export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Arr
   return w.finish();
 }
 
+/** Decodes the frame with which the receiver tells the sender the byte offset of the first chunk to send. */
 export function decodeSnapshotResumeOffset(frame: Uint8Array): number {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
   const offset = r.u64();
@@ -87,6 +92,7 @@ export function decodeSnapshotResumeOffset(frame: Uint8Array): number {
   return offset;
 }
 
+/** Encodes the receiver's final status. `error` is undefined if the snapshot was stored. */
 export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Uint8Array {
   const w = new ByteWriter();
   const start = beginFrame(w, FrameKind.SnapshotStatus);

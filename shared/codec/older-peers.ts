@@ -13,8 +13,8 @@ import type { ErrorFields } from "../errors.js";
 import { hex32 } from "./mix.js";
 
 /**
- * The fixed phrases. Each phrase begins the detail of an error, unless its comment says otherwise. A parameter `method`
- * has the form "type.name".
+ * The phrases that never change, because other versions parse them. Each phrase begins the detail of an error, unless
+ * its comment says otherwise. A parameter `method` has the form "type.name".
  */
 export const STABLE_ERROR_PHRASES = {
   unknownType: (type: string) => `there is no object "${type}"`,
@@ -41,7 +41,8 @@ export const STABLE_ERROR_PHRASES = {
   /** The prefix of the reason that the masters store with an operation that restores a shard. */
   restoreFrom: (source: string) => `restore from ${source} : `,
   /**
-   * The prefix of the failure text that is stored for a restore operation, if the restored keyspace may still exist.
+   * The prefix of the failure text that is stored for a restore operation that has given up its new replica. That
+   * restored replica may still exist.
    */
   copyGivenUp: "the copy is given up: ",
   /** The prefix of the fault that a host reports for a replica whose state machine has failed. */

@@ -77,7 +77,7 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
 
 const QUOTE = 'a value that begins with one of @ ` % * & ! must be in quotes: "…"';
 
-/** Replacements for the parser's error messages, which may quote the file. */
+/** Replacements for the YAML parser's error messages. Those may quote the file, which contains passwords. */
 const REASONS: Readonly<Partial<Record<Yaml.ErrorCode, string>>> = {
   BAD_SCALAR_START: QUOTE,
   TAG_RESOLVE_FAILED: QUOTE,

@@ -39,8 +39,8 @@ export function migrationOf(what: string, given: unknown): Migrate {
     }
     return value;
   };
-  // Hosts compare source text to detect that the application has corrected its code, so `toString` must include the
-  // text of every step.
+  // Hosts compare source text to detect that the application has corrected its code. The source text of the wrapper
+  // `migrate` never changes, so its `toString` is replaced by one that includes the text of every step.
   const text = steps.map(({ version, run }) => `${version}: ${run}`).join("\n");
   return Object.assign(migrate, { [VERSIONS]: steps.map(({ version }) => version), toString: () => text });
 }

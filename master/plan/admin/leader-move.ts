@@ -54,7 +54,8 @@ export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId):
       `replica ${replicaId} on ${hostId} cannot become the leader: ${leaderTransferObstacleText(why)}`,
     );
   const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
-  // The replica's integrity check after a crash may finish at any moment, so warn instead of rejecting the request.
+  // After a crash, a replica is "unchecked" until the integrity of its data has been checked. That check may finish at
+  // any moment, so warn instead of rejecting the request.
   const warning = `warning: replica ${replicaId} is not checked yet after a crash, and gives the leadership away until it is`;
   return { replicaId, leads: false, lines: target.unchecked === true ? [line, warning] : [line] };
 }

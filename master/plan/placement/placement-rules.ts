@@ -41,6 +41,7 @@ export interface GroupRule {
 
 type BalanceRule = "on" | "off" | "planner";
 
+/** The parsed placement rules of one shard. The comment at the top of this file explains each rule. */
 export interface PlacementRules {
   readonly vary: readonly VaryRule[];
   readonly voters: readonly HostFilter[];

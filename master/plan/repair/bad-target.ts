@@ -48,8 +48,8 @@ export function canReuseOldMemberHost(ctx: PlanContext, old: MemberFacts | undef
 
 /**
  * True if another host could take the operation's new replica. With `excludeFailedTargets`, hosts to which a transfer
- * has recently failed do not count. Set it if the current transfer is slow but will finish, because such a host would
- * be no improvement.
+ * has recently failed do not count. Set that flag if the current transfer is slow but will finish, because a host with
+ * a failed transfer would be no improvement.
  */
 function hasOtherHost(
   ctx: PlanContext,

@@ -83,7 +83,8 @@ function removeStrayNonVoter(_ctx: PlanContext, facts: ShardFacts): RepairDecisi
 
 /**
  * Replaces a lost voter, or removes a lost witness. This check comes before `addMissingVoter`, because adding a voter
- * while a lost voter is still a member could raise the quorum (simulator invariant M9).
+ * while a lost voter is still a member could raise the quorum (simulator invariant M9). For example, a fourth voter
+ * raises the quorum from 2 to 3.
  */
 function replaceLostMember(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const [lost] = lostVotingMembers(facts);
@@ -318,8 +319,9 @@ function buildRemoval(facts: ShardFacts, member: MemberFacts): BuiltOperation {
 }
 
 /**
- * Chooses a host for the new replica. For a non-voting member, it tries each missing member in turn, so that one
- * `replica:` group without suitable hosts does not block the other groups.
+ * Chooses a host for the new replica. Each `replica:` placement rule asks for a group of non-voting members on certain
+ * hosts. For a non-voting member, this function tries each missing member in turn, so that one group without suitable
+ * hosts does not block the other groups.
  */
 function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): Placement {
   const slots = request.role === "nonVoting" ? facts.nonVoterSlots.missing : [];

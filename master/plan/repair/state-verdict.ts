@@ -27,6 +27,7 @@ export interface StateHashVerdict {
   readonly text: string;
 }
 
+/** Compares the hashes that a scrub has collected, and decides whether any replicas have diverged. */
 export function compareStateHashes(answers: readonly ReplicaStateHash[]): StateHashVerdict {
   const hashed = answers.filter((a) => a.hash !== undefined);
   const absent = answers.filter((a) => a.hash === undefined).map((a) => `replica ${a.replicaId}: ${a.why}`);

@@ -6,15 +6,18 @@ import type { Heap } from "../../../shared/env/env.js";
 import { HEAP_SHARES } from "../../../shared/types/heap.js";
 
 /**
- * Below this share of the memory limit, the Uint8Arrays are not what fills the memory, and refusing writes would not save the
- * process.
+ * If the shards' off-heap data (Uint8Arrays) takes less than this share of the memory limit, that data is not what
+ * fills the memory, and refusing writes would not save the process.
  */
 const OUTSIDE_SHARE = 0.1;
 
 /** Measures how close the shards' data outside of the heap has brought the process to its memory limit. */
 export class ProcessMemory {
   readonly limitBytes: number;
-  /** Memory use of the process at the last `measure`; 0 if the shards' Uint8Arrays account for too little of it. */
+  /**
+   * Memory use of the process at the last `measure`. It is 0 if the shards' off-heap data (Uint8Arrays) takes less than
+   * `OUTSIDE_SHARE` of the limit, or if memory is not nearly full.
+   */
   usedBytes = 0;
   readonly #heap: Heap | undefined;
   #peakOutsideBytes = 0;

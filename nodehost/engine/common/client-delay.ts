@@ -18,7 +18,10 @@ const STEP = 1.05;
 const WEIGHT = 0.2;
 /** How long a latency sample stays valid, and how long after a chunk a snapshot transfer counts as in progress. */
 const RECENT_MS = 1_000;
-/** The lowest value of the usual latency. That value rises only by multiplication, so it could never recover from 0. */
+/**
+ * The lower limit of `#usualMs`, the usual latency of proposals. That estimate rises only by multiplication, so it
+ * could never recover from 0.
+ */
 const USUAL_MS_MIN = 0.5;
 
 /** Measures how much snapshot transfers increase the latency of this host's proposals. */

@@ -1,7 +1,8 @@
 /**
- * Estimates the fixed cost of an append to the host's log: the time that an append takes however small it is. Larger
- * appends save this cost, so admission control (log-window.ts) must allow them if it is high. The duration of one large
- * append cannot tell a slow flush from a low bandwidth, but two appends of different sizes can.
+ * Estimates the fixed cost of an append to the host's log: the time that an append takes however small it is. A few
+ * large appends pay this cost less often than many small ones, so admission control (log-window.ts) must allow large
+ * appends if the cost is high. The duration of one large append cannot tell a slow flush from a low bandwidth, but two
+ * appends of different sizes can.
  *
  * For example, if 100 kB take 400 ms and 300 kB take 500 ms, then 100 kB cost 50 ms, and the fixed cost is 350 ms.
  */

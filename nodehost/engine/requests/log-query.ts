@@ -25,8 +25,8 @@ export interface LogRange {
 /** Result of `queryRaftLog`. */
 export interface LogQueryResult {
   /**
-   * completed: `entries` begin at the first requested index. They end early only because of `maxBytes`. outOfRange: the
-   * log does not contain the whole range (any more, or yet), and `entries` is empty.
+   * - "completed": `entries` begin at the first requested index. They end early only because of `maxBytes`.
+   * - "outOfRange": the log does not contain the whole range (any more, or yet), and `entries` is empty.
    */
   readonly code: "completed" | "outOfRange";
   readonly entries: readonly Entry[];
@@ -35,6 +35,7 @@ export interface LogQueryResult {
   readonly lastIndex: Index;
 }
 
+/** The parts of a replica that a query of its Raft log needs. */
 export interface QueriedReplica {
   readonly shardId: number;
   readonly replicaId: number;

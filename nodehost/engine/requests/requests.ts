@@ -174,8 +174,8 @@ export class RequestState {
   }
 
   /**
-   * Calls `call` once with the outcome, immediately if the request has already ended. Errors of `call` are thrown
-   * outside the engine.
+   * Calls `call` once with the outcome, immediately if the request has already ended. If `call` throws, the error is
+   * rethrown in a separate microtask, so that it does not interrupt the engine.
    */
   onSettled(call: (result: RequestResult) => void): void {
     const waiting = this.#waiting;

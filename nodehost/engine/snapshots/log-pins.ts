@@ -50,7 +50,10 @@ export class LogPins {
     this.#pins.set(to, { index, untilMs: Number.POSITIVE_INFINITY, gap: 0 });
   }
 
-  /** Updates the index for `to`. The opened snapshot stream may be at a later index than `sending` was told. */
+  /**
+   * Updates the index after which entries are retained for `to`. The snapshot stream that was opened may be at a later
+   * index than the one that was passed to `sending`.
+   */
   advance(to: ReplicaId, index: Index): void {
     const pin = this.#pins.get(to);
     if (pin !== undefined) pin.index = index;

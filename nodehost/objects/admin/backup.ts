@@ -64,10 +64,11 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
 
 /**
  * Rewrites a shard's snapshot for a restored keyspace, in which the shard starts paused. `shardIds` maps each original
- * shard to its restored counterpart. A shard detects duplicate messages by the last message number of each sending
- * shard, so these numbers are moved to the senders' new ids. That is needed because a restored sender sends again every
- * message that was delivered but is still in its outbox. Throws MalformedError if the payload is not a snapshot of
- * objects.
+ * shard to its restored counterpart. Throws MalformedError if the payload is not a snapshot of objects.
+ *
+ * A restored sender sends again every message that was delivered but is still in its outbox. The receiver detects such
+ * duplicates by the last message number that it keeps for each sending shard. So these numbers are moved to the
+ * senders' new shard ids.
  */
 export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);

@@ -63,7 +63,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   checkPosition(inLog, logOf(replica), source);
   if (scanFrom !== undefined) {
     const log = logOf(replica);
-    // The new position has the current checksum, so the next request notices if these items belong to another history.
+    // Encode the position again, although it has not advanced. It then has the change log's current checksum, so the
+    // next request notices if the scanned items belong to another history of the shard.
     return {
       changes: [],
       position: encodePosition(log, source, from),
@@ -91,8 +92,9 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
 }
 
 /**
- * Returns the position from which the change log must still be available. A reader that has scanned ahead already has
- * the items before `offset`, so it can continue even if those were trimmed.
+ * Returns the position from which the change log must still be available. A reader that is far behind first scans the
+ * log's items without their values (feed-backlog.ts), and `offset` is how far it has scanned. That reader already has
+ * the items before `offset`, so it can continue even if the log has dropped them.
  */
 function positionInLog(position: Position, offset = position.offset): Position {
   if (offset < position.offset || offset > position.seen) throw invalid("the backlog does not belong to this position");
@@ -112,8 +114,8 @@ function scan(log: ChangeLog, page: FeedPage, from: FeedProgress): NonNullable<B
 }
 
 /**
- * Returns the oldest undelivered position among the items that a reader has scanned ahead. The reader must continue
- * there if it loses those items.
+ * Returns the position of the oldest item that a reader has scanned ahead (feed-backlog.ts), but whose values have not
+ * been delivered yet. If the reader loses its list of scanned items, it must continue from that position.
  */
 function oldestUndelivered(
   { items, restOffset, end }: BacklogPart,

@@ -20,8 +20,8 @@ interface Request {
 }
 
 /**
- * Freezes the shard for a split, so that its calls wait. On a full disk the entry is refused, because there would be no
- * space for the children.
+ * Freezes the shard for a split, so that its calls wait. On a full disk the log entry that freezes the shard is
+ * refused, because there would be no space for the two child shards.
  */
 export async function freeze({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<FreezeResult> {
   const { machine, shardId } = replica;
@@ -61,7 +61,10 @@ function refusal(what: string): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", what);
 }
 
-/** Lets the host report the splits of its object shards to the masters, and make their children. */
+/**
+ * Returns the hooks with which the host reports the splits of its object shards to the masters, and derives a child
+ * shard's snapshot from its parent's snapshot.
+ */
 export function createSplitHooks(
   host: Pick<HostCalls, "machineOf" | "slicer">,
   backlogOf: (shardId: ShardId) => string | undefined,

@@ -133,8 +133,8 @@ export class SplitCalls {
 }
 
 /**
- * Returns a watch that calls `open` at its first `next`. This is not a generator, because a generator's `return` would
- * queue behind a pending `next`, and it would keep the last answer in memory.
+ * Returns a watch that calls `open` at its first `next`. It is not written as a generator, for two reasons: a
+ * generator's `return` would queue behind a pending `next`, and a generator would keep the last answer in memory.
  */
 function lazyWatch(given: AbortSignal | undefined, open: (signal: AbortSignal) => Promise<Values>): Values {
   return {

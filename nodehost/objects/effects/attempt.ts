@@ -29,7 +29,8 @@ import type { EffectObjectCalls } from "./inside-calls.js";
 import { encodeResult, refusalAnswer } from "./result.js";
 
 /**
- * If a call of `run` takes this long to return its promise, it is blamed for the surrounding stall of the event loop.
+ * If a call of an effect's `run` takes this long to return its promise, it has blocked the event loop for that time.
+ * The effect is then blamed for the surrounding stall of the event loop.
  */
 const BLOCKS_MS = 1_000;
 

@@ -110,7 +110,8 @@ class DataCopier {
     if (isMap(value)) return new Map(Array.from(value, ([key, item]) => [part(key, key), part(item, key)]));
     if (isSet(value)) return new Set(Array.from(value, part));
     if (!isPlain(value)) return this.#instance(value);
-    // Libraries without classes give each object a `toJSON` of its own.
+    // Treat a plain object with its own `toJSON` like a class instance. Libraries without classes give each object such
+    // a method.
     const hasToJson = Object.prototype.propertyIsEnumerable.call(value, "toJSON") && has(value, "toJSON");
     return hasToJson ? this.#instance(value) : this.#record(Object.entries(value), inInstance);
   }
@@ -193,8 +194,8 @@ function liveKindOf(value: object): string | undefined {
   // A page of an API listing is async-iterable too, but already contains its items.
   if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
   const tag = Reflect.get(value, Symbol.toStringTag);
-  // A request also holds credentials. A response whose body was read is allowed, because every page of OpenAI's SDK
-  // contains one.
+  // A `Request` is rejected for a second reason too: it holds credentials. A `Response` whose body was read is allowed,
+  // because every page of results from OpenAI's SDK contains such a response.
   const isUnread = tag === "Response" && Reflect.get(value, "body") !== null && Reflect.get(value, "bodyUsed") !== true;
   return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
 }

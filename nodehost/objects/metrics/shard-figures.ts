@@ -41,7 +41,10 @@ export interface ObjectShardStats {
   readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. A failing task is not due until its next retry. */
   readonly waitingMs: number;
-  /** How far the time of the shard is ahead of the hosts. */
+  /**
+   * How far the shard's time is ahead of the hosts' time. That happens after wrong clocks are corrected, because a
+   * shard's time cannot go back (shard-clock.ts).
+   */
   readonly aheadMs: number;
   /** How long a split has kept the shard from taking calls; undefined if it takes them. */
   readonly frozenMs: number | undefined;

@@ -75,7 +75,8 @@ export class CrashGuard {
 
   /** Says why the task must not run; undefined if it may. */
   blockReason(task: Task): string | undefined {
-    // Below feature level 3 a crash cannot be reported in the log, so each host relies on its own marker file.
+    // `#unreported` is a crash that this host has found in its own marker file, and has not reported in the log. Below
+    // feature level 3 a crash cannot be reported there, so each host relies on its marker file.
     const found = this.#unreported;
     if (found?.taskId === task.id && found.hasHung && found.code === this.#codeOf(task.type))
       return stopReason(task, found);

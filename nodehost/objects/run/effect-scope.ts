@@ -27,7 +27,10 @@ export interface EffectAttemptScope {
   readonly task: Pick<Effect, "type" | "key" | "name" | "label">;
   readonly number: number;
   readonly state: "claimed" | "running" | "ended";
-  /** Names the effect in the crash marker file (crash-marker.ts), until the next iteration of the event loop. */
+  /**
+   * Writes this effect into the crash marker file (crash-marker.ts), where it stays until the next iteration of the
+   * event loop. A host that crashes in that time finds the effect there after its restart.
+   */
   mark(): void;
 }
 

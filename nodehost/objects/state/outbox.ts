@@ -25,6 +25,7 @@ export type SentMessage = Envelope & { readonly number: number };
 /** Message numbers are derived from the time, so that a shard that was restored from a backup never reuses one. */
 const NUMBERS_PER_MS = 1000;
 
+/** The messages that a shard's objects have sent, kept until the receiving shards have stored them. */
 export class Outbox {
   readonly #messages = new Map<number, SentMessage>();
   #bytes = 0;

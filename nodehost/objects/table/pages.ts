@@ -141,7 +141,11 @@ export class Pages {
     return this.#found;
   }
 
-  /** The page that contains the name, or where it would be inserted; an empty string if there are no pages. */
+  /**
+   * Returns the page that contains the name, or the page into which the name would be inserted; an empty string if
+   * there are no pages. A page that begins with the name continues with a 0, so it still sorts before the name followed
+   * by a 1.
+   */
   #pageOf(name: string): string {
     this.#endAppending();
     return this.#pages.floor(`${name}\u0001`) ?? "";

@@ -1,6 +1,6 @@
 /**
- * Accepts the messages that other shards deliver to this shard, unless it is full, held for a backup, or frozen for a
- * split. Any replica can accept them.
+ * Accepts the messages that other shards deliver to this shard, unless this shard is full, is held for a backup
+ * (state/holds.ts), or is frozen for a split. Any replica of the shard can accept them.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -78,7 +78,8 @@ export class Inbox {
     if (env.now() < this.#closedUntilMs) return this.#closed;
     const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
-    // Stop callers first, and only later the tasks that multiply, such as a message that sends itself twice.
+    // Above the budget, only the messages of callers are stopped. Above twice the budget, tasks that add to the backlog
+    // are stopped too, such as a message that sends itself twice.
     const stops = waitingBytes > 2 * waitingMax ? SenderKind.GrowingTask : SenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [

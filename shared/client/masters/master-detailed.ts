@@ -72,7 +72,8 @@ export class DetailedMasterCalls {
       stalledReplicas: s.stalledReplicas,
       heapNotes: s.heapNotes,
       ...pick(s, "diskNotes", "shardNotes", "shardsRefusingWrites", "shardsNotSpread"),
-      // Masters before version 0.6 do not send `shardsUnknown`, so it is derived from their mode.
+      // Masters before version 0.6 do not send `shardsUnknown`, so it is derived from the mode: "following" means that
+      // the answering master does not lead.
       shardsUnknown: s.shardsUnknown || s.mode === "following",
       networkNotes: s.networkNotes,
       overloadNotes: s.overloadNotes,

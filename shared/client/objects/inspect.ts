@@ -72,7 +72,8 @@ export async function findFailures(
     .filter((failure) => isSelected(failure, selection));
   const answered = valuesOf(pages).flat();
   const failing = answered.flatMap((page) => page.failing);
-  // Below feature level 3 a task has no details, but the host that ran it may remember them.
+  // Below feature level 3 the shard stores no details of a task's failure, but the host that ran the task may remember
+  // them (`recent`).
   const completed = failing.map((task) => {
     const isSame = ({ kind, key, error }: EncodedFailure): boolean =>
       kind === task.kind && key === task.key && error === task.error;

@@ -268,8 +268,9 @@ class Pass {
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
   /**
-   * Objects whose replacement would delete existing rows. They are written last, because their rows may just be
-   * misplaced later in the input. The import then fails before it has deleted the existing rows.
+   * Objects whose replacement would delete existing rows, because the input has had no rows for them so far. Their rows
+   * may just be misplaced later in the input, which makes the import fail. These objects are written last, so that such
+   * a failure comes before the existing rows are deleted.
    */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #looksForLosses: boolean;
@@ -563,9 +564,9 @@ class Pass {
         entries.map((entry) => entry.record),
         result,
       );
-      // If the shard reports a result for each record, send the remaining timers even for a skipped object. An
-      // interrupted run may have left the object with suspended timers and missing pages, and the shard knows which
-      // pages are missing.
+      // If the shard reports a result for each record, and not just a count, send the remaining pages of timers even
+      // for a skipped object. An interrupted run of the import may have left the object with suspended timers and
+      // without some of these pages. The shard knows which pages are missing.
       const isHeld = typeof result !== "number" && !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;
@@ -641,8 +642,8 @@ class Pass {
 }
 
 /**
- * Encodes the record of an object, and makes the checks that do not need the object's definition. A null, as databases
- * return it, means that the field is missing.
+ * Encodes the record of an object, and makes the checks that do not need the object's definition. A field that is null
+ * counts as missing, because that is how databases return a missing value.
  */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);

@@ -388,7 +388,7 @@ export class ShardClient {
 
   /**
    * Returns the hosts that can forward a call: the `hosts` that seem reachable, and the host from which the registry
-   * streams its updates. If this client can reach any host, it can reach that host.
+   * streams its updates. That last host is included because, if this client can reach any host, it can reach that one.
    */
   #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
     const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
@@ -524,7 +524,8 @@ function attemptOptions(
   parent?: RepeatableCall,
 ): AttemptOptions {
   const signal = options?.signal;
-  // A literal with a computed key is slower to create, and most writes need none.
+  // An object literal with a computed key, here `[PARENT_CALL]`, is slower to create, and most writes have no parent
+  // call.
   if (parent === undefined) return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   return signal === undefined ? { timeoutMs, [PARENT_CALL]: parent } : { timeoutMs, [PARENT_CALL]: parent, signal };
 }

@@ -161,8 +161,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive. They also
-   * stop when the deployment is lost, and that is when the last file is needed most.
+   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive. Batches also
+   * stop arriving when the deployment is lost, and that is when the last file is needed most.
    */
   finishOldFile(): void {
     if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
