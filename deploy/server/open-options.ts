@@ -37,7 +37,10 @@ export interface OpenSettings {
   readonly objectsEffects?: number | undefined;
   /** Number of effects with the same type and name that run concurrently. One object gets an eighth. Default 256. */
   readonly objectsEffectsEach?: number | undefined;
-  /** Turns mutual TLS on: the directory of `drumline certificates`, or its part for `host`. Needs `ports`. */
+  /**
+   * Turns mutual TLS on. The value is the directory that `drumline certificates` has created, or its subdirectory for
+   * `host`. Needs `ports`.
+   */
   readonly tlsDir?: string | undefined;
   /** File of tokens for callers without a certificate. Needs TLS. */
   readonly tokenFile?: string | undefined;

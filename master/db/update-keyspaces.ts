@@ -65,8 +65,9 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
     wasCreatedAuto: c.isAuto === true,
     wanted: c.isAuto ? "auto" : 0,
   } as const;
-  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. They cannot
-  // read `growth`, so setting it makes them refuse a backup of shard 0 instead of restoring wrong ranges.
+  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. Those versions
+  // cannot read the field `growth`. So setting it makes them refuse a backup of shard 0, instead of restoring wrong
+  // ranges from it.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);

@@ -18,8 +18,8 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   const fromMs = Math.max(nowMs - peer.silentMs, target.expectedFromMs);
   if (target.stopping || target.inMaintenance || fromMs >= nowMs) return;
   const hasReported = target.reportedMs - fromMs > peer.silentMs / 2;
-  // The target has reported to the masters during this silence, and accepts connections. So the target host is working,
-  // and only its replica is not running.
+  // Ignore the silence if the target has reported to the masters during it, and accepts connections. The target host is
+  // working then, and only its replica is not running.
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
   // An avoided reporter (one that gets no replicas because of its failures) may still have a broken link. Once its

@@ -40,6 +40,7 @@ interface Tally {
   readonly failedCalled: number;
 }
 
+/** Derives from the hosts' connection attempts which hosts are isolated, and which can be reached. */
 export function analyzePeerConnectivity(attempts: readonly PeerConnectionAttempt[]): PeerConnectivity {
   return {
     isolated: isolatedHosts(attempts.filter((a) => a.connected || a.failed)),

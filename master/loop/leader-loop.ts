@@ -50,7 +50,7 @@ export interface LeaderLoopOptions {
     BootstrapGuard,
     "whyNotInitialised" | "whyObserveOnly" | "isListening" | "callRoll" | "stop"
   >;
-  /** Promotes new masters that have caught up to voters (master-members.ts). */
+  /** Makes voters of the new masters that have caught up (master-members.ts). */
   readonly promoteMasters: () => Promise<void>;
   /**
    * Raises the feature level when all masters support a higher one. It goes at most to `hostsLevel`, the highest level
@@ -81,8 +81,9 @@ export type LoopStep = (typeof LOOP_STEPS)[number];
 /** Minimum delay of a cycle, so that changes that arrive together are handled by one cycle. */
 const GATHER_MS = 20;
 /**
- * Minimum pause after a plan, as a multiple of the time that planning took. The pause is limited to `cycleMs`, or to
- * the planning time if that was longer. A leader of very many shards needs the pauses to read reports.
+ * Minimum pause after a plan, as a multiple of the time that planning took. A leader of very many shards needs the
+ * pauses to read reports. The pause is at most `cycleMs`, or at most the planning time if that was longer than
+ * `cycleMs`.
  */
 const REST = 4;
 /**
@@ -172,8 +173,8 @@ export class LeaderLoop {
   }
 
   /**
-   * Sets the hosts whose replicas the next recovery of the shard may exclude, even if they still run
-   * (`PlanView.givenUp`).
+   * Sets the hosts whose replicas an operator has chosen to abandon. The next recovery of the shard may exclude these
+   * replicas, even if they still run (`PlanView.givenUp`).
    */
   giveUp(shardId: ShardId, hostIds: ReadonlySet<HostId>): void {
     if (hostIds.size === 0) this.#givenUp.delete(shardId);

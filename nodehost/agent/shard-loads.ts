@@ -39,8 +39,9 @@ const NOTICEABLE = {
 const NOTICEABLE_PART = 1 / 4;
 const FIELDS = Object.keys(NOTICEABLE) as (keyof typeof NOTICEABLE)[];
 /**
- * The masters place replicas by heap use. A change is noticeable if it exceeds both the fraction `ofShard` of the
- * shard's last reported heap use, and the fraction `ofLimit` of the heap limit.
+ * The threshold above which a change of a shard's heap use is reported again. The masters place replicas by heap use.
+ * The change must exceed both the fraction `ofShard` of the shard's last reported heap use, and the fraction `ofLimit`
+ * of the heap limit.
  */
 const NOTICEABLE_HEAP = { ofShard: 1 / 16, ofLimit: 1 / 1024 };
 

@@ -104,8 +104,9 @@ export interface AttachedObjects extends ObjectCalls {
    */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /**
-   * For a host that is closing: in some shards, a newer version of the objects' code may be waiting only for this host.
-   * This method lets that version take over there. Undefined if there is no such shard.
+   * For a host that is closing. In some shards, this host may have the last replica with the old version of the
+   * objects' code, so that a newer version is waiting only for this host. This method withdraws the old version there,
+   * which lets the newer one take over. Undefined if there is no such shard.
    */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -511,8 +512,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Proposes commands in order as one request, without a session. On outcome `unknown`, any prefix of them may be
-   * applied.
+   * Proposes commands in order as one request. A batch cannot use a session, so `session` must come from
+   * `getNoOPSession`. On outcome `unknown`, any prefix of the commands may be applied.
    */
   proposeBatch(session: Session, commands: readonly BytesInput[], options?: ProposalOptions): RequestState {
     return this.calls.proposeBatch(session, commands, options);
@@ -653,8 +654,10 @@ export abstract class HostCalls {
   }
 
   /**
-   * Saves a snapshot with everything acknowledged before the call, and yields its export instead of writing it. A replica
-   * without a quorum exports what it has, because that may be all that is left of its shard. @internal
+   * Saves a snapshot with everything acknowledged before the call, and yields the export of that snapshot instead of
+   * writing it to a directory. A replica without a quorum may lack acknowledged writes. It still exports what it has,
+   * because that may be all that is left of its shard.
+   * @internal
    */
   async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
     const replica = this.calls.running(shardId);

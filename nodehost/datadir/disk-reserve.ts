@@ -126,8 +126,8 @@ export class DiskReserve {
     const wholeFile = clampReserveBytes(sizeBytes * FILE_SHARE, LIMITS.diskReserveFileBytesMax);
     const usable = freeBytes + this.#fileBytes;
     const roomBytes = usable - keptFree - wholeFile;
-    // `RESUME_BYTES` of extra space are also required at the first poll. Otherwise a mere restart would let writes
-    // resume.
+    // A host that is using its reserve resumes writes only with `RESUME_BYTES` of extra space. That space is also
+    // required at the first poll, when `#isInUse` is undefined. Otherwise a mere restart would let writes resume.
     const hasRoom = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
     const margin = this.#isInUse === true ? RESUME_BYTES : 0;
     this.#isInUse = !hasRoom || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));

@@ -112,7 +112,10 @@ export class RowFile {
     }
   }
 
-  /** Writes all rows to a new file. It may include changes that the next write repeats. */
+  /**
+   * Writes all rows to a new file. The rows may already include pending changes, which the next write then appends
+   * again.
+   */
   async #rewrite(): Promise<void> {
     const { files, directory, name, crc32 } = this.#options;
     const bytes = Buffer.concat([lineOf(FIRST_LINE, crc32), lineOf([...this.#rows], crc32)]);

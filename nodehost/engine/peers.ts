@@ -163,9 +163,10 @@ export function canDecompressProposal(message: Message): boolean {
 
 /**
  * Tells the hosts of all other members how far this host's log is durable, once a second while the host writes.
- * Acknowledgements reach only the leader of a shard. With these messages the host of every member knows the current
- * incarnation of the other hosts and roughly what they have acknowledged, so any of them can detect an old copy of a
- * data directory.
+ *
+ * Acknowledgements reach only the leader of a shard, so followers would otherwise not learn that about each other. With
+ * these messages, the host of every member knows the current incarnation of the other hosts, and roughly what they have
+ * acknowledged. So any of them can detect a host that returns with an old copy of its data directory.
  */
 class DurabilityHeartbeat {
   readonly #logDb: LogDb;

@@ -50,7 +50,8 @@ export function persisted(s: RaftState, sequence: number): void {
   if (s.durableTerm === s.term) sendDeferredMessages(s);
   if (s.role === "leader") {
     maybeCommit(s);
-    // More entries are durable, and can be sent to the witnesses.
+    // A witness gets only entries that are durable on the leader (witness.ts). More entries are durable now, so they
+    // can be sent to the witnesses.
     if (s.membership.witnesses.size > 0) s.replicateDue = true;
   } else if (s.role === "candidate" && voteIsDurable(s)) {
     s.votes.set(s.id, true);

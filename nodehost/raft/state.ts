@@ -84,7 +84,10 @@ type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "ha
 
 /** All mutable state of one replica's Raft core. */
 export class RaftState {
-  /** Distinguishes `RaftState` from `PackedRaftState`. Packing (row.ts) must account for every field below. */
+  /**
+   * Distinguishes `RaftState` from `PackedRaftState`, the compact form that a quiesced replica keeps to save memory.
+   * Packing (row.ts) must account for every field below.
+   */
   readonly packed = false;
   /** Only `reconfigure` replaces it. */
   config: RaftConfig;
@@ -94,8 +97,8 @@ export class RaftState {
   readonly random: () => number;
   readonly lostMs: () => number;
   /**
-   * `lostMs` is the total time for which this process was stalled. This is the part of it that has already been added
-   * to the election deadline and the contact times.
+   * The part of `lostMs` that has already been added to the election deadline and the contact times. `lostMs` is the
+   * total time for which this process was stalled.
    */
   excusedMs: number;
   readonly crc32: Crc32;

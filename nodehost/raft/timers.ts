@@ -41,8 +41,9 @@ function leaderTick(s: RaftState): void {
     becomeFollower(s, s.term, 0);
     return;
   }
-  // Without check-quorum the leader does not step down. It then sends heartbeats so rarely that the followers which
-  // still receive them can elect another leader between two heartbeats (P17).
+  // Without check-quorum, a leader that has lost contact with its quorum (`cutOff`) does not step down. Instead it
+  // sends heartbeats so rarely that the followers which still receive them can elect another leader between two
+  // heartbeats (P17).
   const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time. Ticks are handled slightly late. Counted from now, the
   // next heartbeat would be due just after the next tick, and so would wait for the tick after that.

@@ -85,8 +85,9 @@ function alreadyText(replicaId: ReplicaId, role: Role): string {
 }
 
 /**
- * Bootstrap changes add the initial members, or a future voter that the leader has checked. They are refused only if
- * they remove members or reuse a removed id.
+ * Checks a change that has the `bootstrap` flag. Such a change adds an initial member, or a future voter that the
+ * leader has checked and that joins as a non-voting member first (raft/reconfig.ts). It is refused only if it removes
+ * members or reuses a removed id.
  */
 function bootstrapRefusal(m: Membership, change: ConfigChange): string | undefined {
   if (change.kind === "remove" || change.kind === "shrink") return "a bootstrap entry cannot remove members";

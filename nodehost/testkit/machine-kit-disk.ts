@@ -67,7 +67,10 @@ export class OnDiskMachineCheck {
     }
   }
 
-  /** Crashes after a growing number of updates since the last sync. */
+  /**
+   * Simulates a crash after each batch of updates, with a growing number of updates since the last sync, and checks the
+   * reopened state machine each time.
+   */
   async #crash(): Promise<void> {
     const { disk, commands } = this.#parts;
     const place = await disk.place();

@@ -60,7 +60,7 @@ export function isInErrorHandler(): boolean {
 
 /**
  * Wraps `onError` in a function that never throws. The wrapper calls `onError` in a microtask, so it never interrupts
- * the host's own code, and outside of the async context of effects and callers.
+ * the host's own code. It also calls it outside of the async context of effects and callers.
  */
 export function guardErrorHandler(
   onError: ErrorHandler,

@@ -83,8 +83,9 @@ export interface VoteRespMessage extends Header<typeof MessageType.VoteResp> {
   readonly granted: boolean;
 }
 /**
- * AppendEntries: carries the entries after (prevIndex, prevTerm). The blocks are contiguous, and after clipping (see
- * block.ts) they begin exactly at prevIndex + 1. Only the first block's bytes may contain earlier entries.
+ * AppendEntries: carries the entries after (prevIndex, prevTerm). The blocks are contiguous, and begin exactly at
+ * prevIndex + 1. The bytes of the first block, and only of that block, may contain earlier entries. The block is then
+ * clipped, which means that those entries do not count (see block.ts).
  */
 export interface ReplicateMessage extends Header<typeof MessageType.Replicate> {
   readonly prevIndex: Index;

@@ -8,8 +8,12 @@ import type { PeerCertificate } from "node:tls";
 /** Roles of callers. Each of the first four roles includes the permissions of the roles before it. */
 export const ROLES = ["read", "data", "operate", "admin", "web"] as const;
 /**
- * read: see the state of the system, but no data of shards. data: read and write shards. operate: make changes that can
- * be undone. admin: everything. web: like data, and call objects in the name of any user.
+ * What a caller may do:
+ * - read: see the state of the system, but no data of shards.
+ * - data: read and write shards.
+ * - operate: make changes that can be undone.
+ * - admin: everything.
+ * - web: like data, and call objects in the name of any user.
  */
 export type Role = (typeof ROLES)[number];
 
@@ -21,7 +25,10 @@ export interface Caller {
   readonly isHost: boolean;
 }
 
-/** Object identifiers of serverAuth and clientAuth. */
+/**
+ * The extended key usages that mark the certificate of a host or master: the object identifiers of serverAuth and
+ * clientAuth.
+ */
 export const HOST_KEY_USAGES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
 /** Prefix of organizational units that name a role, as in drumline-read. */

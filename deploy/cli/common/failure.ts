@@ -83,8 +83,8 @@ function oneLine(text: string): string {
 }
 
 /**
- * True if a name or network interface does not exist yet, for example while the machine boots. Another start may
- * succeed. The message is matched, because grpc-js reports these two cases only as text.
+ * True if a host name or network interface does not exist yet, for example while the machine boots. Starting the
+ * process again may then succeed. The error's message is matched, because grpc-js reports these two cases only as text.
  */
 function isMissing(cause: unknown): boolean {
   return (

@@ -68,6 +68,7 @@ function addRestoreVerb(program: Command, run: Run): void {
     );
 }
 
+/** Adds the subcommands of `keyspace` that resume or promote a keyspace that was restored from a backup. */
 export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
   const ordered = (command: Command): Command =>
     command

@@ -92,8 +92,9 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 
 /**
  * Returns the new value of `failedAtMs`. Alerts compare it with the end of the last complete backup, to see which came
- * later. The masters' clocks may differ, so the value is adjusted to keep the true order: it is after that end if the
- * last backup failed, and otherwise not after it.
+ * later. The masters' clocks may differ, so the value is adjusted to keep the true order:
+ * - If the last backup failed, the value is after the end of the last complete backup.
+ * - Otherwise the value is not after that end.
  */
 function failedAtOf(last: BackupRecord | undefined, lastComplete: BackupRecord | undefined, beforeMs: number): number {
   const completeAtMs = lastComplete?.endedAtMs ?? 0;

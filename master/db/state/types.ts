@@ -172,6 +172,7 @@ export type StepKind =
   | "handOver";
 export type OperationState = "open" | "done" | "canceled" | "failed";
 
+/** One step of an operation, such as adding a non-voting member or promoting it. */
 export interface OperationStep {
   readonly kind: StepKind;
   /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
@@ -210,6 +211,7 @@ export interface OperationNote {
 
 export type Severity = "info" | "warning" | "alert";
 
+/** One entry of the masters' event log. */
 export interface EventRecord {
   readonly sequence: number;
   readonly atMs: number;

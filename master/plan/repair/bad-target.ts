@@ -78,7 +78,8 @@ function hasOtherHost(
 }
 
 /**
- * Returns the wanted non-voting member (non-voter-slots.ts) that would be missing without the operation's new member.
+ * Returns the slot that the operation's new non-voting member fills. A slot stands for one wanted non-voting member
+ * (non-voter-slots.ts), so this is the slot that would be unfilled without the new member.
  */
 function slotOf(ctx: PlanContext, { shard, membership }: ShardFacts, operation: Operation): NonVoterSlot | undefined {
   const nonVotings = new Map(membership.nonVotings);

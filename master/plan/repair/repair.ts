@@ -390,11 +390,12 @@ type Placed = Pick<MemberFacts, "hostId">;
  * suitable. The member has the data already, so the shard is fully replicated within seconds. A new non-voting member
  * is added afterwards.
  *
- * Invariant: the promotion does not break the placement rules for voters. Members of a group (`replica:…`) are never
- * chosen, because their hosts were selected for another purpose. No member is chosen while a free host would spread the
- * voters better. Otherwise the non-voting member that is added afterwards could take that host, and no voter could move
- * there any more. Among the remaining candidates, the member that shares the fewest failure domains with the other
- * voters is chosen.
+ * Invariant: the promotion does not break the placement rules for voters.
+ *
+ * - Members of a group (`replica:…`) are never chosen, because their hosts were selected for another purpose.
+ * - No member is chosen while a free host would spread the voters better. Otherwise the non-voting member that is added
+ *   afterwards could take that host, and no voter could move there any more.
+ * - Among the remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.
  */
 export function chooseNonVoterToPromote(
   ctx: PlanContext,

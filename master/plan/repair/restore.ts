@@ -105,10 +105,15 @@ function endOf({ operationId, step: fromStep }: Operation, atMs: number): Comman
   return { kind: "finishOperation", operationId, fromStep, state: "canceled", note: "the shard is restored", atMs };
 }
 
+/**
+ * True if the operation restores a shard from an export. A restore has no operation kind of its own; see the top of
+ * this file.
+ */
 export function isRestore({ kind, steps }: Operation): boolean {
   return kind === "makeUp" && steps[0]?.kind === "goOnAlone";
 }
 
+/** Decides what an open restore operation does next: it sends its request, waits, or ends. */
 export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
   const step = operation.steps[0];
   const target = step?.targets[0];

@@ -10,8 +10,9 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 /** Proposals may take this many times the usual latency before they count as delayed. */
 const TOLERANCE = 1.5;
 /**
- * A slower sample multiplies the estimate of the usual latency by this factor, and any other sample divides it. The
- * estimate thus settles at the median, so the slow writes during an election hardly change it.
+ * A sample that is slower than the estimate of the usual latency multiplies the estimate by this factor. Any other
+ * sample divides the estimate by it. The estimate thus settles at the median, so the slow writes during an election
+ * hardly change it.
  */
 const STEP = 1.05;
 /** Weight of the newest sample in the recent latency. */

@@ -14,7 +14,7 @@ const SIZE_RATIO_MIN = 1.25;
 const SLOWDOWN_MAX = 1.5;
 
 export class FlushCost {
-  /** The estimate in milliseconds, or 0 while it is unknown. */
+  /** The estimated fixed cost of an append in milliseconds, or 0 while it is unknown. */
   ms = 0;
   #lastBytes = 0;
   #lastTookMs = 0;
@@ -23,8 +23,9 @@ export class FlushCost {
 
   onAppend(bytes: number, tookMs: number): void {
     const guessMs = this.#guessMs(bytes, tookMs);
-    // Take the median of three, because a single append can be slow, such as the first in a new segment. An estimate that
-    // is too high admits a whole backlog, and one that is too low costs throughput.
+    // Take the median of the last three guesses, because a single append can be slow, such as the first in a new
+    // segment. If the estimate is too high, admission control admits a whole backlog. If it is too low, it costs
+    // throughput.
     const lowerMs = Math.min(this.#lastGuessMs, this.#olderGuessMs);
     const higherMs = Math.max(this.#lastGuessMs, this.#olderGuessMs);
     this.ms = Math.min(higherMs, Math.max(lowerMs, guessMs));
@@ -38,7 +39,7 @@ export class FlushCost {
     if (bytes <= SMALL_BYTES) return tookMs;
     const isComparable = Math.max(bytes, this.#lastBytes) > SIZE_RATIO_MIN * Math.min(bytes, this.#lastBytes);
     const slowdown = bytes > this.#lastBytes ? this.#lastTookMs / tookMs : tookMs / this.#lastTookMs;
-    // If the smaller append took much longer, something else delayed it.
+    // If the smaller append took much longer than the larger one, something else delayed it, so do not compare them.
     if (!isComparable || slowdown > SLOWDOWN_MAX) return Math.min(this.ms, tookMs);
     const msPerByte = Math.max(0, (tookMs - this.#lastTookMs) / (bytes - this.#lastBytes));
     return Math.max(0, Math.min(this.#lastTookMs, tookMs - msPerByte * bytes));

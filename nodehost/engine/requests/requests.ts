@@ -96,7 +96,8 @@ export class RequestState {
   /** @internal If true, `commit` is called for the request's commands even if the host option `notifyCommit` is off. */
   notifyCommit = false;
   /**
-   * @internal True if the caller can retry on another host, so that a stalled replica fails the request immediately.
+   * @internal True if the caller can retry on another host. A stalled replica then fails the request immediately,
+   * instead of letting it wait.
    */
   isRemote = false;
   /** @internal If true, the request waits for the end of a leadership transfer instead of failing. */
@@ -148,8 +149,9 @@ export class RequestState {
 
   /**
    * Resolves to code `committed` and the log index when the request is committed: it is then certain to be applied
-   * soon. Only for proposals with `notifyCommit`, an option of the call and of the host. Otherwise, or if the request
-   * ends before, it resolves to the outcome. Never rejects.
+   * soon. That works only for proposals with `notifyCommit`, which can be set on the call or on the host. Without that
+   * option, or if the request ends before it is committed, the promise resolves to the request's outcome. Never
+   * rejects.
    */
   get committed(): Promise<RequestResult> {
     this.#committedPromise ??= new Promise((resolve) => {

@@ -73,8 +73,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
     };
   }
   await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
-  // Only the initial listing of all objects waits so that calls can run first. If a reader of the change log waited
-  // too, it would fall behind under load, and the log would drop items that it still needs.
+  // Only the initial listing of all objects waits here, which lets calls run first. If a reader of the change log
+  // waited too, it would fall behind under load, and the log would drop items that the reader still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);

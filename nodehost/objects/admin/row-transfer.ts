@@ -77,7 +77,7 @@ export function exportedRows(
 
 /**
  * Returns a page of rows. A row carries its version only if that differs from `version`. A client before 0.4 passes no
- * `version`, and would lose the versions of all rows.
+ * `version`, and would lose the versions of all rows. So its request fails if `migrate` must still convert a row.
  */
 function pageOfRows(
   { data, definitions }: ShardMachine,
@@ -128,8 +128,8 @@ export async function stageRows(
   if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
   if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), checkWholeNumber(fields["part"], "part")];
-  // This clock will do even before the host has synchronized it with the masters, because the cleanup of abandoned rows
-  // measures their age with the same clock.
+  // This time may be used even before the host has synchronized its clock with the masters, because the cleanup of
+  // abandoned rows measures their age with the same clock.
   const timeMs = shardTime(replica);
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;

@@ -1,6 +1,7 @@
 /**
- * The replica's side of a split: the masters' requests, and its reports. Each request runs after a linearizable read
- * point, and proposes nothing if it has already been applied, so the masters may poll.
+ * The replica's side of a split: it handles the masters' requests, and reports the state of the split. Each request
+ * runs after a linearizable read point, so it sees the effect of earlier requests. A request that has already been
+ * applied proposes nothing, so the masters may poll by repeating it.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { FreezeResult, RetireStepRequest, SplitStepRequest } from "../../../shared/objects/split.js";

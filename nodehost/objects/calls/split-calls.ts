@@ -66,7 +66,10 @@ export class SplitCalls {
     this.#waits.close(code);
   }
 
-  /** Resolves, to the options with the remaining timeout, when the split no longer makes this kind of request wait. */
+  /**
+   * Waits until the split no longer makes this kind of request wait. Resolves to the options, with the timeout that
+   * remains.
+   */
   async wait<Options extends CallOptions>(work: GatedActivity, given: Options, calls = 1): Promise<Options> {
     const { machine, shardId } = this.#replica;
     let options = given;
@@ -98,7 +101,8 @@ export class SplitCalls {
   }
 
   /**
-   * Watches the object with this key. After waiting for the split, the watch runs through `here` or on a child shard.
+   * Watches the object with this key. It first waits while the shard is being split. Then it watches the child shard
+   * that owns the key if the split has finished, and otherwise this shard, by calling `here`.
    */
   watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
     const { machine, peers, shardId } = this.#replica;

@@ -71,7 +71,8 @@ export class Attempt implements EffectAttemptScope {
   #endTrace: ((reason: Error) => void) | undefined;
   /**
    * Codes of the refusals that `run` received from objects that it called. If `run` does not catch such a refusal, the
-   * effect may still have done part of its work. So it counts as a failure, and not as the effect's own refusal.
+   * effect may still have done part of its work. So an uncaught refusal of another object counts as a failure of the
+   * attempt, and not as the effect's own refusal.
    */
   #foreign: Set<string> | undefined;
 
@@ -160,7 +161,8 @@ export class Attempt implements EffectAttemptScope {
   #signal(): AbortSignal {
     if (this.#controller === undefined) {
       this.#controller = new AbortController();
-      // Each open call of `object` adds a listener, so lift Node's limit.
+      // Each call that the effect has in flight to an object adds a listener to this signal, so lift Node's limit on
+      // listeners.
       setMaxListeners(0, this.#controller.signal);
       if (this.#reason !== undefined) this.#controller.abort(this.#reason);
     }
@@ -279,9 +281,9 @@ export function reportFailedAttempt(
 }
 
 /**
- * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure for its report. Below
- * feature level 4, the log cannot hold that failure, so this host remembers the effect instead, and the result is
- * undefined.
+ * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, for the report about
+ * the effect in the shard's log. Below feature level 4, the log cannot hold that failure, so this host remembers the
+ * effect instead, and the result is undefined.
  */
 export function giveUpEffect(
   replica: ReplicaPort,

@@ -40,8 +40,11 @@ export function encodeResult(value: unknown, what: string, level: number): Uint8
 }
 
 /**
- * Returns the answer for a `Refusal` that an effect has thrown or tried to construct, or undefined for any other error.
- * A refusal must not be retried, so if its data cannot be stored, the data is replaced by the reason for that.
+ * Returns the answer for a `Refusal` that an effect has thrown, or has tried to construct with an invalid code. Returns
+ * undefined for any other error.
+ *
+ * A refusal must not be retried. So if its data cannot be stored, it still counts as a refusal, and the data is
+ * replaced by `{ notStored: reason }`.
  */
 export function refusalAnswer(error: unknown, level: number): Answer | undefined {
   const refusal = intendedRefusal(error);
@@ -69,7 +72,10 @@ function encodeData(value: unknown, what: string, bytesMax: number, level: numbe
   return takeBytesWithinLimit(bytesMax, writer);
 }
 
-/** Copies a value, and replaces class instances with their data. It leaves all other errors to the writer. */
+/**
+ * Copies a value, and replaces class instances with their data. Any other part that cannot be stored is left for the
+ * `ValueWriter` to reject when it encodes the copy.
+ */
 class DataCopier {
   readonly #what: string;
   readonly #bytesMax: number;

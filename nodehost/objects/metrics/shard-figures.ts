@@ -22,7 +22,8 @@ export interface ObjectShardStats {
   readonly objects: ReadonlyMap<string, number>;
   readonly rows: number;
   /**
-   * Objects that an index build has not reached yet. `leftOut` counts those whose index value could not be computed.
+   * `unfilled` counts the objects that an index build has not reached yet. `leftOut` counts the objects whose index
+   * value could not be computed.
    */
   readonly unfilled: number;
   readonly leftOut: number;
@@ -37,7 +38,10 @@ export interface ObjectShardStats {
   readonly effects: number;
   readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
-  /** One item for each listed effect that was given up. */
+  /**
+   * One item for each effect that has failed permanently ("was given up"), and that is still in the shard's list of
+   * such effects (given-up.ts).
+   */
   readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. A failing task is not due until its next retry. */
   readonly waitingMs: number;

@@ -1,9 +1,11 @@
 /**
  * Stops tasks that crash their host. Unlike a call, a task is in the log, so it would crash one host after another
  * forever. A restarted host finds the task in its marker file (crash-marker.ts) and reports it in the shard's log,
- * which spares the other hosts. A task that hung is stopped immediately. After any other crash the task is only a
- * suspect, because the process may have been killed from outside, and it keeps its position in the queue. A report from
- * a second process stops it.
+ * which spares the other hosts.
+ *
+ * A task that hung is stopped immediately. After any other crash the task is only a suspect, because the process may
+ * have been killed from outside. A suspect keeps its position in the queue, and is stopped when a second process
+ * reports it.
  *
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has different code.
  */

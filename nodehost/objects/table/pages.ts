@@ -38,6 +38,7 @@ interface Position {
   readonly at: number;
 }
 
+/** A sorted map from string keys to small byte values. Its entries are packed into strings, called pages. */
 export class Pages {
   readonly #pages = new SortedKeys();
   /** Scratch space for a page plus one entry. */
@@ -47,8 +48,8 @@ export class Pages {
   /** An upper bound for the names (escaped keys) of all entries. */
   #highest: string | undefined;
   /**
-   * The result of the last search, cached until any page changes. A write reads its key first, so both share one
-   * search.
+   * The result of the last search, cached until any page changes. A write first reads the key that it then sets, so the
+   * `get` and the `set` share one search.
    */
   #found: Position | undefined;
 

@@ -30,6 +30,7 @@ const CLOSED_CACHE_MS = 500;
  */
 const BACKLOG_FACTOR = 3;
 
+/** Accepts the messages that other shards deliver to this shard, and tells the senders which objects are overloaded. */
 export class Inbox {
   readonly #replica: ReplicaPort;
   readonly #waiting: BlockedTasks;
@@ -49,7 +50,7 @@ export class Inbox {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readKind(r);
-    // The sender's shard may have raised its level before this one.
+    // The sending shard may have raised its feature level before this shard has, so raise it here too.
     if (kind === EntryKind.Envelopes) await ensureFeatureLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
@@ -106,8 +107,9 @@ export class Inbox {
 
   async #store(entry: Uint8Array): Promise<void> {
     const { machine, shardId } = this.#replica;
-    // Skip the capacity check in a shard that is frozen for a split. It runs no messages, so its inbox would never
-    // drain. It accepts only its own messages, which just move from its outbox and need no extra space.
+    // Skip the capacity check in a shard that is frozen for a split. Such a shard runs no messages, so its inbox would
+    // never drain. It accepts only the messages that it has sent to itself, which just move from its outbox to its
+    // inbox and need no extra space.
     if (mayRun("delivery", machine)) this.#throwIfFull();
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);

@@ -112,7 +112,8 @@ export async function* exportShards(
     return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
   };
   for await (const { shardId, records } of readShardPagesWithPrefetch(successors, shardIds, read, window)) {
-    // A shard that is split meanwhile forwards the requests for the rows and timers of one object.
+    // `shardId` can still be asked if that shard has been split meanwhile, because it then forwards the requests for
+    // the rows and timers of a single object.
     for (const record of records) yield* exportObjectRecords(operate, shardId, record);
   }
 }
@@ -132,8 +133,9 @@ export function withRevisions(operate: CallShardOperation): CallShardOperation {
  * from the previous answer, so a shard's requests cannot run concurrently. Instead, one request asks for all pages that
  * fit into the window (the number of pages that may be in flight).
  *
- * `window` measures pages by their number of records. A second window measures bytes, because fast pages of small
- * objects do not show that the network can transfer as many pages of large objects.
+ * `window` measures pages by their number of records. A second window, `byBytes`, measures them by their bytes. It is
+ * needed because pages of small objects may arrive fast, although the network could not transfer as many pages of large
+ * objects.
  */
 function recordReader(operate: CallShardOperation, window: PageWindow) {
   const byBytes = new PageWindow();
@@ -145,8 +147,9 @@ function recordReader(operate: CallShardOperation, window: PageWindow) {
   let heaviest = 0;
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
-    // An answer has at least one object, however large. Unless the byte window fits several such objects, keep the
-    // record window small, so that the shards are read one by one.
+    // An answer has at least one object, however large. `heaviest` is the size, in pages, of the largest first object
+    // of any answer so far. Unless the byte window fits `PREFETCHED_SHARDS` such objects, count the answer as only a
+    // fraction of a page. That keeps the record window small, so that the shards are read one by one.
     return byBytes.size < PREFETCHED_SHARDS * heaviest
       ? 1 / PREFETCHED_SHARDS
       : Math.max(1, records.length / EXPORT_PAGE_LIMITS.records);
@@ -283,9 +286,9 @@ class Pass {
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
-   * These two fields say whose suspended timers the import releases when it ends. A record with `ifRevision` is a
-   * conditional correction of an existing object. Such objects are in `#corrected`, and are not released. `#shardIds`
-   * has the shards of all other objects, which are released.
+   * The fields `#shardIds` and `#corrected` say whose suspended timers the import releases when it ends. A record with
+   * `ifRevision` is a conditional correction of an existing object. Such objects are in `#corrected`, and their timers
+   * are not released. The timers of all other objects are released, and `#shardIds` has the shards of those objects.
    */
   readonly #shardIds = new Set<ShardId>();
   readonly #corrected = new Fingerprints();
@@ -464,8 +467,9 @@ class Pass {
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
     if (!this.#looksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
-    // Consult the shard's cached status first, because asking what each page would delete costs a round trip.
-    // `messages` is checked because it includes the replies that have arrived.
+    // Consult the shard's cached status first, because asking what each page would delete costs a round trip. Without
+    // rows, effects or awaited replies, nothing can be lost. `messages` is checked too, because that count includes the
+    // replies that have arrived.
     const { rows, effects, awaitingReplies, messages } = await this.#statusOf(shardId);
     return (rows ?? effects ?? awaitingReplies) !== undefined || messages > 0;
   }

@@ -366,7 +366,8 @@ export class ShardClient {
   #onDeployment(deploymentId: number, isMove: boolean): void {
     this.expectDeployment(deploymentId);
     if (!isMove) {
-      // Open the call streams now and not earlier, because a stream sends the deployment id only when it opens.
+      // The deployment id is known now, so open the call streams. They were not opened earlier, because a stream sends
+      // the deployment id only when it opens.
       for (const client of this.#clients.values()) if (client.connection.isConnected) client.prepare();
       return;
     }
