@@ -164,8 +164,8 @@ function* firstPlaces(
   const chosen: ReplicaLocation[] = [];
   const load = ({ hostId }: ReplicaLocation): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    // `false` excludes silent hosts. A restore loads only one replica, and is not complete until the shard has all its
-    // voters, so it needs a running host for each of them.
+    // The argument `false` excludes silent hosts. A restore loads the data into only one replica, but it is not
+    // complete until the shard has all its voters. So it needs a running host for each voter.
     const places = chooseReplicaHosts(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;

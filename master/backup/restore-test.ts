@@ -14,7 +14,10 @@ import { MasterDb } from "../db/index.js";
 
 const READY_MS = 60_000;
 
-/** Resolves to the index of the export. Rejects with the reason if the export cannot be restored. */
+/**
+ * Tests an export by restoring it into a temporary directory. Resolves to the log index of the export. Rejects with the
+ * reason if the export cannot be restored.
+ */
 export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
   // A container may have no writable temporary directory. The fallback is the backup's directory. It is only the second
   // choice, because it may be on a network file system that has no locks.

@@ -64,8 +64,8 @@ export interface HostView {
   readonly fresh: boolean;
   /**
    * True if the host has no fresh report, but is not known to be silent either. The host was reporting, and this master
-   * has been listening for less than `disconnectedMs` since then. That time counts from the host's last report, or from
-   * when the master's own connection came back.
+   * has been waiting for its next report for less than `disconnectedMs`. That time counts from the host's last report,
+   * or from when the master's own connection came back.
    */
   readonly unheard: boolean;
   /**
@@ -83,7 +83,9 @@ export interface HostView {
    * as failing.
    */
   readonly isUnsteady?: boolean;
-  /** The effective time at which the host's last series of crashes began; undefined if it had none recently. */
+  /**
+   * The effective time (clock.ts) at which the host's last series of crashes began; undefined if it had none recently.
+   */
   readonly crashingSinceMs?: number | undefined;
   /** The effective time at which the host came back from the last crash of the series in `crashingSinceMs`. */
   readonly lastCrashMs?: number | undefined;

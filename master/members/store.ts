@@ -34,7 +34,10 @@ const NO_LEADER = { leaderId: 0, term: 0 };
 export interface StoreOptions extends NodeHostOptions {
   /** The configured initial masters. */
   readonly members: readonly MasterMember[];
-  /** State of shard 0 according to running masters; undefined: none answers. `present`: replicas with data here. */
+  /**
+   * Asks the running masters for the state of shard 0. Resolves to undefined if none of them answers. `present` lists
+   * the replicas of shard 0 that have data in this master's directory.
+   */
   readonly known: (present: readonly ReplicaId[]) => Promise<KnownMasters | undefined>;
   /** See `MasterOptions.assumeNew`. */
   readonly assumeNew?: boolean | undefined;

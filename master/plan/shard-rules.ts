@@ -42,8 +42,9 @@ export interface ShardCheckResult {
   readonly wantedOperation: WantedOperation | undefined;
 }
 
-// Every shard passes through this code, so speed matters. In Node 20, adding a key after a spread takes microseconds,
-// whereas adding it before the spread, or replacing an existing key, costs next to nothing.
+// Every shard passes through this code, so speed matters, and so does the order of keys in object literals. In Node 20,
+// adding a key after a spread takes microseconds, whereas adding it before the spread, or replacing an existing key,
+// costs next to nothing.
 interface Step extends OperationOutcome {
   readonly wantedOperation: WantedOperation | undefined;
 }
@@ -304,7 +305,8 @@ function notLive(facts: ShardFacts | undefined): readonly Wait[] {
   const waits: Wait[] = [];
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
-    // Until a membership change is recorded, no leader confirms any member, so "unconfirmed" is no problem.
+    // A member is "unconfirmed" if its host reports it as running, but no leader confirms that. Until a membership
+    // change is recorded in shard 0, no leader confirms any member, so that condition is no problem.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Likewise, "unconfirmed" is no problem while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;

@@ -73,7 +73,7 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
     shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
-    // Without its connection to the bus, a leader checks no shard.
+    // Without its connection to the bus (NATS), a leader checks no shard, so the health of the shards is unknown.
     shardsUnknown: leading?.plan.open === undefined,
     ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),

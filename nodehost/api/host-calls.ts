@@ -362,7 +362,7 @@ export abstract class HostCalls {
   }
   /**
    * Adds a non-voting member. With `autoPromote`, which only works on the leader, `requestPromotion` follows
-   * automatically; `stats` and the log show its progress.
+   * automatically. `stats` and the log show the progress of that promotion.
    */
   requestAddNonVoting(
     shardId: ShardId,

@@ -79,7 +79,10 @@ export class RegistryFeed {
     return this.#table.hosts.get(hostId)?.apiAddress;
   }
 
-  /** The keyspace of a shard; "" if it has none. Undefined if the shard is unknown: then the masters are asked. */
+  /**
+   * Returns the keyspace of a shard, or "" if it has none. Returns undefined if the shard is unknown here, and then
+   * asks the masters in the background.
+   */
   keyspaceOf(shardId: ShardId): string | undefined {
     const shard = this.#table.shards.get(shardId);
     if (shard !== undefined) return shard.slots?.keyspace ?? "";

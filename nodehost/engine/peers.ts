@@ -67,8 +67,8 @@ export class Peers {
   }
 
   /**
-   * Introduces the replica to the new member `added`, which may not know it yet. If a snapshot replaced the whole
-   * membership, `added` is undefined and the replica is introduced to all members.
+   * Introduces the replica to the new member `added`, which may not know the replica's data directory yet. If a
+   * snapshot replaced the whole membership, `added` is undefined and the replica is introduced to all members.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void {
     this.#beat.changed();

@@ -217,8 +217,8 @@ async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
 }
 
 /**
- * Reports a fatal error of the log. The log may fail before the engine exists; later failures must also stop the
- * engine. Calls onFatal once.
+ * Reports a fatal error of the log to `onFatal`, only once. The log may fail before the engine exists. If it fails
+ * after that, the engine must be stopped too.
  */
 class FatalRelay {
   readonly #onFatal: (error: unknown) => void;

@@ -46,7 +46,7 @@ function sumOf(bytes: Buffer): number {
   return sum;
 }
 
-/** Returns a sum of the bytes that it has read. */
+/** Reads every record, and throws if their number is wrong. Returns a sum of the bytes that it has read. */
 function readAll(db: Db): number {
   const { entryCount } = db.getStats() as { readonly entryCount: number };
   let records = 0;
@@ -84,7 +84,7 @@ function abortOne(db: Db): void {
 
 async function walk(directory: string, mode: string): Promise<void> {
   const mayWrite = mode !== "read";
-  // lmdb may crash on a file that it cannot open, which would look like damage.
+  // Check the file's permissions first. lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK | (mayWrite ? constants.W_OK : 0));
   writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = mayWrite

@@ -154,8 +154,8 @@ export class RaftState {
   /** This replica campaigns only if no other member wins (`avoidLeadership` in timers.ts). */
   avoidsLeadership = false;
   /**
-   * Term in which the leader sent TimeoutNow before this replica had applied the pending membership change; 0 = none.
-   * The campaign starts when the change is applied.
+   * Set if TimeoutNow arrived before this replica had applied the pending membership change: the term in which the
+   * leader sent it. The campaign then starts when the change is applied. 0 = none.
    */
   askedTerm: Term = 0;
   electionDeadlineMs: TimeMs = 0;
@@ -194,8 +194,8 @@ export class RaftState {
   contactSinceMs: TimeMs = Number.NEGATIVE_INFINITY;
   replicateDue = false;
   /**
-   * The last output did not send the new commit index to every peer. The next output must send it, in an empty message
-   * if there are no entries.
+   * True if the leader's last output (`takeOutput`) did not send the new commit index to every peer. The next output
+   * must send it, in an empty message if there are no entries.
    */
   commitWaited = false;
   /** The highest sequence number that each member has forwarded to this leader in this term, to detect duplicates. */

@@ -45,8 +45,9 @@ function leaderTick(s: RaftState): void {
   // sends heartbeats so rarely that the followers which still receive them can elect another leader between two
   // heartbeats (P17).
   const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
-  // Add the interval to the due time, not to the current time. Ticks are handled slightly late. Counted from now, the
-  // next heartbeat would be due just after the next tick, and so would wait for the tick after that.
+  // Add the interval to the due time, not to the current time. Ticks are handled slightly late. If the interval were
+  // counted from now, the next heartbeat would be due just after the next tick, and so would wait for the tick after
+  // that.
   s.heartbeatDueMs = Math.max(s.heartbeatDueMs + intervalMs, s.nowMs);
   sendDueHeartbeats(s);
   askForLease(s);

@@ -291,8 +291,8 @@ export class Connection implements FrameSink, Closable {
 }
 
 /**
- * Returns the error for a DNS lookup that outlasts the connect timeout. A resolver whose upstream server is unreachable
- * would fail with the same cause, but only later.
+ * Returns the error for a DNS lookup that outlasts the connect timeout. Its cause has the code EAI_AGAIN. A resolver
+ * whose upstream server is unreachable would fail with the same cause, but only later.
  */
 function lookupTimeout(): OpError {
   const cause = Object.assign(new Error("getaddrinfo timed out"), { code: "EAI_AGAIN", syscall: "getaddrinfo" });

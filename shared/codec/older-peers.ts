@@ -80,7 +80,7 @@ export function restoreSourceOf(reason: string): string {
   return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
 }
 
-/** True if the stored failure text of a restore operation says that the restored keyspace may still exist. */
+/** True if the stored failure text of a restore operation says that the restored replica may still exist. */
 export function isAbandonedRestoreFailure(failure: string): boolean {
   return failure.startsWith(STABLE_ERROR_PHRASES.copyGivenUp);
 }

@@ -16,7 +16,10 @@ import { isSafeUint, type ShardId } from "../types/ids.js";
 import { isOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
-/** Calls with larger arguments, and larger answers, are sent separately. Packing them would only add a copy. */
+/**
+ * A call whose arguments have more bytes than this is sent separately, and so is a larger answer. Packing them into a
+ * block would only add a copy.
+ */
 export const PACKED_BYTES_MAX = 1024;
 /** Usual size of a call or an answer, to size the buffer. */
 const USUAL_BYTES = 32;

@@ -1,7 +1,9 @@
 /**
- * Derives the caller's role from a certificate. Hosts and masters have certificates for servers and clients
- * (extendedKeyUsage serverAuth and clientAuth). All others have client certificates, whose subject may name a role in
- * an organizational unit. Invariant: a client certificate never allows its owner to act as a host or master.
+ * Derives the caller's role from a certificate. The certificate of a host or master is valid both as a server and as a
+ * client certificate (extendedKeyUsage serverAuth and clientAuth). All other callers have client certificates, whose
+ * subject may name a role in an organizational unit.
+ *
+ * Invariant: a client certificate never allows its owner to act as a host or master.
  */
 import type { PeerCertificate } from "node:tls";
 

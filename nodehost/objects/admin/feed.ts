@@ -129,8 +129,9 @@ function oldestUndelivered(
 }
 
 /**
- * Watches the change log: yields the byte 0 while there are no changes after this position, and then 1. It requires no
- * role, because it reveals nothing: a caller that does not know the log's checksum always gets 1.
+ * Watches the change log: yields the byte 0 while there are no changes after this position, and then 1. The caller
+ * needs no access role, because the watch reveals nothing: a caller that does not know the log's checksum always gets
+ * 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodePosition(position);

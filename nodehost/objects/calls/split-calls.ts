@@ -3,8 +3,9 @@
  * (it serves calls) or retired (its children have taken over). A retired shard forwards them to the child that owns
  * their key.
  *
- * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The host's certificate may
- * name any caller and send any operation, so forwarding must not give an object call those privileges.
+ * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The call is forwarded with
+ * the host's certificate, which may name any caller and send any operation. Forwarding must not give an object call
+ * those privileges.
  */
 
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
@@ -128,8 +129,8 @@ export class SplitCalls {
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
     // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. So a call that has a
-    // caller gets that prefix where possible. A watch that needs schemas cannot be sent with the prefix, so its
-    // caller's name must have come from a certificate.
+    // caller gets that prefix where possible. A watch that needs schemas cannot be sent with the prefix. Such a watch
+    // cannot have arrived with the prefix either, so its caller's name must have come from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;

@@ -233,7 +233,10 @@ export class Attempt implements EffectAttemptScope {
     this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#handleRetrySignal(error));
   }
 
-  /** Records the delay of a `RetryAfter`, or returns the completion of a `GiveUp`. */
+  /**
+   * Handles the two errors with which `run` controls its retries. For a `RetryAfter`, it records the delay before the
+   * next attempt. For a `GiveUp`, it returns the completion, which ends the effect without a retry.
+   */
   #handleRetrySignal(error: unknown): Completion | undefined {
     try {
       if (isRetryAfter(error)) this.retryAfterMs = error.ms;

@@ -21,9 +21,10 @@ import { isAwaitedVersionAvailable } from "./gate.js";
 import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
- * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, or
- * `STOPPED_OF_METHOD` in the whole shard, its other tasks there fail without running. Otherwise each of them could
- * crash two more hosts before it is stopped too.
+ * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, its other
+ * tasks on that object fail without running. Once it has `STOPPED_OF_METHOD` stopped tasks in the whole shard, that
+ * applies to all its tasks in the shard. Otherwise each of those tasks could crash two more hosts before it is stopped
+ * too.
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;

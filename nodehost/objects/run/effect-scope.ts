@@ -1,7 +1,8 @@
 /**
- * Tracks which effect the process is running, also in the timers and promises that the effect has made. So an error
- * that an effect leaves unhandled does not crash the process (process-guard.ts), and an effect that blocks or exits is
- * named in the marker of its host (crash-guard.ts).
+ * Tracks which effect the process is running, also in the timers and promises that the effect has made. That serves two
+ * purposes:
+ * - An error that an effect leaves unhandled does not crash the process (process-guard.ts).
+ * - An effect that blocks or exits is named in the crash marker file of its host (crash-guard.ts).
  */
 
 import type { Env, TimerHandle } from "../../../shared/env/env.js";

@@ -44,7 +44,8 @@ export class Inbox {
 
   /**
    * Commits an entry that delivers messages, or that rewinds a sender's message number. Idempotent. A delivery without
-   * messages only asks for the receipt.
+   * messages commits nothing, and only asks for the receipt. The receipt has the sender's last received message number,
+   * and the objects that accept no more messages.
    */
   async deliver(entry: Uint8Array): Promise<DeliveryReceipt> {
     const { machine } = this.#replica;
@@ -57,7 +58,8 @@ export class Inbox {
     if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
       await ensureFeatureLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
-    // This check only saves a useless entry. The state machine decides, and `commit` throws if it refuses.
+    // This check only avoids proposing an entry that would be refused. The state machine makes the real decision, and
+    // `commit` throws if it refuses.
     if (!mayRun("delivery", machine) && !acceptsMessagesFrom(machine.split, from))
       throw splitRefusalError(this.#replica);
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);

@@ -207,7 +207,7 @@ export class SimDisk implements Files {
       for (const name of split(path)) {
         const found = directory.names.get(name);
         if (found instanceof SimFile) throw failure("EEXIST", path);
-        // The parent directory is synced, so earlier changes in it become durable too.
+        // Creating a directory syncs its parent, so earlier changes in the parent become durable too.
         if (found === undefined) this.#settleNames(directory, this.#mark);
         const next: SimDirectory = found ?? new SimDirectory();
         directory.names.set(name, next);

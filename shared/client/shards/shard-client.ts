@@ -436,8 +436,8 @@ export class ShardClient {
   }
 
   /**
-   * Returns the method name under which `QuickMethods` tracks the reads of this shard. The queries of a state machine
-   * are opaque, so all queries of an app count as one method.
+   * Returns the method name under which `QuickMethods` tracks whether the reads of this shard are answered quickly. The
+   * queries of a state machine are opaque, so all queries of an app count as one method.
    */
   #lookupOf(shardId: ShardId): MethodName {
     const app = isRegistry(this.#route) ? this.#route.shards?.get(shardId)?.app : undefined;

@@ -36,8 +36,8 @@ const MIB = 1024 * 1024;
  */
 const MARK_INTERVAL_MS = 1_000;
 /**
- * A file is finished when it reaches either limit. Somebody may copy only the finished files of an archive. `ageMs`
- * bounds how much recent history such a copy lacks.
+ * A file is finished when it reaches either limit. Somebody may make a copy of an archive that has only its finished
+ * files. `ageMs` bounds how much recent history such a copy lacks.
  */
 const FILE = { ageMs: 60_000, bytes: 64 * MIB };
 /**
