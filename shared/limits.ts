@@ -39,7 +39,10 @@ export const LIMITS = {
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
-  /** That copying (relocation) normally waits until no compaction has shrunk the oldest segment for this long. */
+  /**
+   * Relocation (see `logSegmentsRelocate`) normally starts only after no compaction has shrunk the oldest segment for
+   * this long.
+   */
   logRelocatePatienceMs: 2_000,
   /**
    * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
@@ -123,7 +126,10 @@ export const LIMITS = {
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
-  /** All replicas must apply the same session limits, so versions that run together must have the same values. */
+  /**
+   * Sessions of one shard. All replicas must apply the same session limits (this one and those below), so versions that
+   * run together must have the same values.
+   */
   sessionsPerShardMax: 4096,
   /** Results that are stored per session. A client with one proposal in flight needs only one. */
   sessionResultsMax: 16,
@@ -146,10 +152,13 @@ export const LIMITS = {
   dataCheckIntervalMsMin: 1_000,
   /** Rate at which the periodic data check reads from disk. */
   dataCheckBytesPerSecond: 100_000_000,
-  /** Size of the state of one replicated object, and of the arguments of a message or the answer of a command. */
+  /**
+   * Maximum sizes: the first for the state of one replicated object, the second for the arguments of a message or the
+   * answer of a command.
+   */
   objectStateBytesMax: 1024 * 1024,
   objectCallBytesMax: 64 * 1024,
-  /** Size of the arguments of a command or query, and of the answer of a query. */
+  /** Maximum sizes: the first for the arguments of a command or query, the second for the answer of a query. */
   objectArgumentBytesMax: 1024 * 1024,
   objectQueryBytesMax: 4 * 1024 * 1024,
   /** Size of one row of a collection. */
@@ -233,7 +242,8 @@ export const LIMITS = {
    */
   backupStallMs: 300_000,
   /**
-   * Total size of the stored answers of one shard. Above it, the callers whose answers use the most space are refused.
+   * Total size of the stored answers of one shard. Above it, the shard refuses commands from the callers whose answers
+   * use the most space.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */

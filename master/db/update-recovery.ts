@@ -29,7 +29,8 @@ function adoptShards(state: MasterState, { entries, highestShardId, atMs: create
   if (isReplicaId(highestShardId)) state.nextShardId = Math.max(state.nextShardId, highestShardId + 1);
   for (const { shardId, spec, membership } of entries) {
     const highest = highestReplicaId(membership);
-    // Shard ids have the same limit as replica ids, so that one wrong report cannot exhaust the counter.
+    // Shard ids are checked with `isReplicaId` too, because they have the same limit. Without it, one wrong report with
+    // a huge id could exhaust `nextShardId`.
     if (!isReplicaId(shardId) || !isReplicaId(highest) || specProblem(spec) !== undefined) continue;
     if (state.shards.get(shardId) !== undefined) continue;
     state.nextShardId = Math.max(state.nextShardId, shardId + 1);

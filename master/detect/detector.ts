@@ -83,8 +83,8 @@ export class FailureDetector {
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbe | undefined;
   /**
-   * The hosts for which all incoming or all outgoing connection attempts have been unsuccessful so far (isolation.ts).
-   * It is updated at each tick.
+   * The hosts that no peer has managed to connect to so far, or that have not managed to connect to any peer: all their
+   * incoming or all their outgoing attempts have been unsuccessful (isolation.ts). Updated at each tick.
    */
   #unreached: PeerConnectivity["unreached"] = new Set();
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
@@ -194,9 +194,9 @@ export class FailureDetector {
   }
 
   /**
-   * Returns how long it has been since this master heard from a second machine, besides the machine that reported last.
-   * If the deployment has only one machine, it returns for how long no report has arrived. Hosts that are not expected
-   * to report do not count.
+   * Returns for how long this master has heard from at most one machine. It takes the machine that reported last, and
+   * measures the time since any other machine was heard from. If the deployment has only one machine, it returns for
+   * how long no report has arrived. Hosts that are not expected to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -432,9 +432,10 @@ export class FailureDetector {
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
-    // The previous leader's machine is often the one that has failed, and its report would never come. So the warm-up
-    // does not wait for a single missing machine, which still gets a full timeout before its replicas are replaced. The
-    // exception is a deployment with only two machines, where losing one machine is a large outage.
+    // Once the warm-up (a new leading master's wait for reports) has lasted long enough, a single missing machine does
+    // not prolong it. That is often the previous leader's machine, which has failed, so its report would never come.
+    // The machine still gets a full timeout before its replicas are replaced. The exception is a deployment with only
+    // two machines, where losing one machine is a large outage.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
@@ -521,8 +522,8 @@ export class FailureDetector {
     }
     const { isolated, reached, unreached } = analyzePeerConnectivity(this.#connectionAttempts(hosts));
     this.#unreached = unreached;
-    // An isolated host stays isolated until a peer reaches it. Failures also disappear when no peer is trying to
-    // connect, so their absence proves nothing.
+    // An isolated host stays isolated until a peer reaches it. It is not enough that no failed connection attempts are
+    // reported: that also happens when no peer is trying to connect.
     for (const host of hosts.values()) {
       const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
       host.setIsolation(why, this.#clock.nowMs);

@@ -64,7 +64,8 @@ export class TrackedHost {
   /** The effective time at which the host became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
   /**
-   * True if the host has reported, and has not been found silent since. Restarting its timeout does not change this.
+   * True if the host has reported, and has not been found silent since. The detector can restart the host's silence
+   * timeout without a report (`restartTtl`), which does not change this flag.
    */
   reporting = false;
   /** See `HostView.longSilent`. A report resets it, but restarting the timeout does not. */
@@ -112,8 +113,8 @@ export class TrackedHost {
   #flaps: number[] = [];
   #sequence = 0;
   /**
-   * The nonce (random id) of the host's previous start, and the highest durable log sequence that any start on this
-   * data set reported.
+   * `#earlierNonce` is the nonce (random id) of the host's previous start. `#durableSequence` is the highest durable
+   * log sequence that any start on this data set has reported.
    */
   #earlierNonce = "";
   #durableSequence = 0;
@@ -196,7 +197,8 @@ export class TrackedHost {
       info.incarnation.counter > this.incarnation.counter;
     this.#recordFailures(restarted, nowMs);
     if (restarted) this.returnedMs = nowMs;
-    // After a cold start, or a restart of this master, only the uptime shows that the host has just restarted.
+    // This master knows no earlier incarnation after a cold start, or after its own restart. Then only the uptime shows
+    // that the host has just restarted.
     else if (this.incarnation === undefined && info.incarnation.counter > 1 && info.uptimeMs !== undefined)
       this.returnedMs = nowMs - info.uptimeMs;
     if (restarted) this.restartedUntilMs = nowMs + timing.suspectMs;

@@ -219,10 +219,10 @@ function isWiped({ ctx, shard }: MemberFactsInput, { replicaId, hostId }: Member
 }
 
 /**
- * Returns the replica's problem with applying entries. A replica reports "stuck" if it does not know whether other
- * voters have applied the entry, for example because it cannot ask them during an upgrade. If the leader's report shows
- * that the leader has applied the entry, the entry is not the cause. The replica is then at fault, and counts as
- * "stalled".
+ * Returns the replica's problem with applying entries. A replica that cannot apply an entry reports "stuck" if it does
+ * not know whether other voters have applied that entry, for example because it cannot ask them during an upgrade. If
+ * the leader's report shows that the leader has applied the entry, the entry is not the cause. The replica is then at
+ * fault, and counts as "stalled".
  */
 function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
   const trouble = info?.trouble;
@@ -357,9 +357,11 @@ function trackApplyTrouble(
   // Only the leader's report can show that a stuck replica is at fault. Each membership change causes a planning pass
   // without that report, so keep the timer running through such a pass.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
-  // Do not replace a slow leader: if the load of leading makes it slow, the next leader would be just as slow.
+  // Do not replace a stuck member here, nor a slow member that is no voter. Do not replace a slow leader either: if the
+  // load of leading makes it slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
-  // Under overload some replica is always the slowest, and copying the shard would only add to the load.
+  // Do not replace a slow member during an overload. Some replica is then always the slowest, and copying the shard to
+  // a replacement would only add to the load.
   if (kind === "slow" && !timers.wasRunning("overdue") && isMemberOrLeaderOverloaded(ctx, hostId, leader)) return false;
   if (!timers.hasLasted("troubled", ctx.view.config.timing.downMs)) return false;
   timers.run("overdue");

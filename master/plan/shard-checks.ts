@@ -25,8 +25,9 @@ import type { Wait } from "./waits.js";
  */
 const ALWAYS_CHECKED_MAX = 64;
 /**
- * The maximum number of waiting shards that one pass checks again in rotation. Without this limit, a slow pass would
- * make all waiting shards due, which would make the next pass slow too.
+ * The maximum number of waiting shards that one pass checks again; the shards take turns. A waiting shard becomes due
+ * for a check after a fixed time. So without this limit, a slow pass would make all waiting shards due, which would
+ * make the next pass slow too.
  */
 const RECHECKS_MAX = 128;
 /**
@@ -91,7 +92,10 @@ export class ShardChecks {
     this.waiting.set(shardId, { status, place, checkedMs: this.#ctx.nowMs });
   }
 
-  /** Keeps the timers of the skipped shards, and returns what the next pass must check and what it may skip. */
+  /**
+   * Ends the pass. Keeps what the planner remembers about the skipped shards, such as their timers. Returns the shards
+   * that the next pass must check (`open`), and those that it may skip (`waiting`).
+   */
   finish(): { readonly open: readonly ShardId[]; readonly waiting: ReadonlyMap<ShardId, WaitingShard> } {
     for (const shardId of this.#skipped) this.#ctx.memory.keepShard(shardId);
     const { waiting } = this;

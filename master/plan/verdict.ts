@@ -71,7 +71,8 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
   const { shard, leader } = evidence;
   const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
   const isLed = leader !== undefined || awaitedHostId !== undefined;
-  // A leader whose membership the masters have not recorded yet still serves its clients.
+  // `leader` is set only if the masters have recorded that leader's membership. Fall back to any reported leader,
+  // because a leader with an unrecorded membership still serves its clients.
   const leaderHostId = leader?.hostId ?? awaitedHostId ?? ctx.current.leaderOf(shard.shardId)?.hostId;
   return {
     leader: leader !== undefined ? "confirmed" : leaderHostId !== undefined ? "presumed" : "lost",
@@ -240,8 +241,9 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
-    // A "down" member counts if it answers a probe. A leader that is cut off reports its members as unreachable,
-    // although they may be running and may have elected another leader.
+    // A "down" member counts towards the presumed quorum if its host answers a probe. The member may only seem down: a
+    // leader that is cut off reports its members as unreachable, although they may be running and may have elected
+    // another leader.
     if (member.condition === "down") return replicaFromApiProbe(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;

@@ -5,7 +5,7 @@
  */
 import type { TimerHandle, Timers } from "../../shared/env/env.js";
 
-/** A turn with at least this many replicas marks the host as busy. */
+/** The host counts as busy if its last turn (a pass over the replicas with work) had at least this many replicas. */
 const BUSY_PARTS = 4;
 const WAIT_MAX_MS = 2;
 const HURRY_TICKS = 2;

@@ -16,7 +16,11 @@ import { join } from "node:path";
 
 /** The marker file that exists while an LMDB is open, and so tells the next start whether there was a crash. */
 export class InUseMarkerFile {
-  /** The state in which the previous process left the file. */
+  /**
+   * The state in which the previous process left the file. "closed" means that there is no file, and so no crash. After
+   * a crash, "suspect" means that damaged pages may have caused the crash, and "trusted" that the LMDB may be opened
+   * before it is checked.
+   */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;
   readonly #path: string;
@@ -32,8 +36,8 @@ export class InUseMarkerFile {
   }
 
   /**
-   * Creates the marker file durably. Call it before the first change is written, because a power loss can damage pages
-   * too.
+   * Creates the marker file durably. Call it before the first change is written to the LMDB. A power loss can damage
+   * pages too, so the next start must find the marker even then.
    */
   async create(): Promise<void> {
     for (const [path, flags] of [

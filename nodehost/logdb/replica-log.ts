@@ -46,7 +46,7 @@ export class ReplicaLog<R extends LogRange> {
     return this.#ranges.length;
   }
 
-  /** Term of the entry at `index`, or at first − 1; undefined if unknown. */
+  /** Term of the entry at `index`, which may also be the entry just before the log's first; undefined if unknown. */
   term(index: Index): Term | undefined {
     if (index === this.#first - 1) return this.#precedingTerm;
     const range = this.#ranges[this.#lowerBound(index)];

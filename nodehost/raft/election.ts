@@ -121,7 +121,7 @@ export function refuseVote(s: RaftState, to: ReplicaId): void {
   send(s, { type: MessageType.VoteResp, shardId, from, to, term, lineage, granted: false });
 }
 
-/** Sends the pending vote. Requires `voteIsDurable`. */
+/** Sends the vote that this replica has granted, but has held back until it was durable. Requires `voteIsDurable`. */
 export function sendPendingVote(s: RaftState): void {
   const { shardId, id: from, term, lineage, owedVote: to } = s;
   s.owedVote = 0;

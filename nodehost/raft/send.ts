@@ -10,6 +10,10 @@ import { WAITING_MESSAGES_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
 import type { DropReason } from "./types.js";
 
+/**
+ * Adds a message to the output. A message that carries the current term first waits until that term is durable, and is
+ * dropped if too many messages wait already.
+ */
 export function send(s: RaftState, message: Message): void {
   if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushOrCreate(s.out.messages, message);
   else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting = pushOrCreate(s.out.waiting, message);

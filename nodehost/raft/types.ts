@@ -404,7 +404,10 @@ export interface RaftCore {
    * proposal would be dropped now, but a leader will accept it soon.
    */
   isChangingLeader(nowMs: TimeMs): boolean;
-  /** True if receiving `message` now would produce no output, so that it can wait for the next input. */
+  /**
+   * True if receiving `message` now would produce no output. The caller then need not call `takeOutput` until after the
+   * next input.
+   */
   mayWait(message: Message): boolean;
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */
   receive(message: Message, nowMs: TimeMs): void;
@@ -422,8 +425,10 @@ export interface RaftCore {
   /** The state machine has applied all entries up to `index`. */
   appliedTo(index: Index): void;
   /**
-   * The state machine has processed the membership change at `index`, accepted or refused; `membership` is the result.
-   * `change` tells a later leader which non-voting members are to be promoted; without it they stay non-voting.
+   * Call this when the state machine has processed the membership change at `index`, whether it has accepted or refused
+   * it. `membership` is the resulting membership.
+   * From `change` the core learns whether a new non-voting member is meant to become a voter, so that it can promote
+   * that member if it leads later. Without `change` such members stay non-voting.
    */
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void;
   /** The state machine has restored the snapshot of `Output.restore`. */
@@ -438,8 +443,9 @@ export interface RaftCore {
   /** Starts an election immediately. Does nothing on members that cannot campaign. */
   campaign(nowMs: TimeMs): void;
   /**
-   * Transfers leadership to another voter. Returns the reason if it is refused. Otherwise the leader drops proposals
-   * ("transferring") until the transfer ends, within one election timeout, with `Output.transfer`.
+   * Transfers leadership to another voter. Returns the reason if the transfer is refused. Otherwise the leader drops
+   * proposals, with the reason "transferring", until the transfer ends. It ends within one election timeout, and
+   * `Output.transfer` reports the result.
    */
   transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined;
   /**

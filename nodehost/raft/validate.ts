@@ -86,7 +86,7 @@ function isPlausibleSnapshot(s: RaftState, meta: SnapshotMeta, term: number): bo
   return inRange(meta.term) && meta.term > 0 && meta.term <= term && meta.membership.voters.size > 0;
 }
 
-/** False if the blocks contain a membership change that cannot be decoded, because it could never be applied. */
+/** False if the blocks contain a membership change that cannot be decoded. Such a change could never be applied. */
 export function canDecodeConfigChanges(blocks: readonly EntryBlock[]): boolean {
   for (const block of blocks) if (block.hasConfigChange && decodeBlockConfigChanges(block) === undefined) return false;
   return true;

@@ -13,7 +13,10 @@ import type { Entry, EntryBlock, EntryCursor } from "../../shared/raft/block.js"
 import type { Index } from "../../shared/types/ids.js";
 import { decompressedEntryCursor } from "./snappy.js";
 
-/** Consumed blocks are removed from the array in bulk, to save copies. */
+/**
+ * The maximum number of consumed blocks at the front of the array. Removing them in bulk saves copying the rest of the
+ * array for each block.
+ */
 const CONSUMED_BLOCKS_MAX = 64;
 
 /** The index of a queued entry that cannot be read, and the reason. */
@@ -22,6 +25,7 @@ export interface UnreadableEntry {
   readonly message: string;
 }
 
+/** The committed entries that wait to be applied to the state machine, in index order. */
 export class ApplyQueue {
   readonly #crc32: Crc32;
   #blocks: EntryBlock[] = [];

@@ -77,8 +77,9 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
 }
 
 /**
- * Returns the refusal that the application intended, even if its code is invalid; undefined for other errors. Effects
- * often take the code from a provider's response, so it may be a long string, a number, or missing.
+ * Returns the code and data of the refusal that the application intended; undefined for other errors. This also works
+ * if the code was invalid, so that `new Refusal` threw a TypeError instead. Effects often take the code from a
+ * provider's response, so it may be a long string, a number, or missing.
  */
 export function intendedRefusal(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
   if (!isError(error)) return undefined;

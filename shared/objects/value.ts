@@ -68,8 +68,8 @@ const SHORT_TEXT = 40;
 const SHORT_READ = 8;
 const SHORT_COPY = 32;
 /**
- * Initial sizes of a writer's buffer. Most arguments are small. Small buffers come from Node's buffer pool, which
- * larger initial sizes would use up sooner.
+ * Initial sizes of a writer's buffer. `encodeWith` uses the smaller size, because most arguments are small. Small
+ * buffers come from Node's buffer pool, which larger initial sizes would use up sooner.
  */
 const FIRST_BYTES = 256;
 const SMALL_BYTES = 64;
@@ -93,8 +93,8 @@ export interface Encoding {
    */
   readonly exact: boolean;
   /**
-   * If true, a value is rejected if the encoding would lose anything else, such as a getter. If false, such parts are
-   * omitted.
+   * If true, a value is rejected if the encoding would lose a part of it other than those that `exact` covers, such as
+   * a getter. If false, such parts are omitted.
    */
   readonly strict: boolean;
   /**
@@ -109,7 +109,10 @@ export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefine
 /** The encoding for stored states. A stored state contains only values that its shard's feature level allows. */
 export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
 
-/** True if a shard at this feature level preserves objects without a prototype and holes in arrays in its states. */
+/**
+ * True if a shard at this feature level preserves two things in its stored states: objects without a prototype, and
+ * holes in arrays.
+ */
 export function supportsExactValues(level: number): boolean {
   return shardSupports(level, "exactValues");
 }

@@ -411,7 +411,10 @@ export function* entriesOf(block: EntryBlock): Generator<Entry> {
   for (let entry = cursor.next(); entry !== undefined; entry = cursor.next()) yield entry;
 }
 
-/** Returns the sequence number in the request key of the block's first entry, ignoring any clipping. */
+/**
+ * Returns the sequence number in the request key of the first entry in the block's bytes, even if the block is clipped
+ * to start at a later entry.
+ */
 export function originSequence({ bytes }: EntryBlock): number {
   return u64At(bytes, 56);
 }

@@ -194,9 +194,9 @@ export class RegistryTable {
   }
 
   /**
-   * A view lists all shards within one range of ids. This method yields the ids of the known shards in that range. It
-   * iterates over the range or over the known shards, whichever is smaller, so it may also yield unknown ids in the
-   * range.
+   * Yields the ids of the known shards in the range of ids that the view covers. (A view lists all shards within one
+   * such range.) It iterates over the range or over the known shards, whichever is smaller, so it may also yield
+   * unknown ids in the range.
    */
   *#covered({ afterShardId, throughShardId }: RegistryView): Generator<ShardId> {
     if (throughShardId - afterShardId < this.#shards.size) {

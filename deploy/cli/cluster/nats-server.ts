@@ -102,7 +102,7 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
 }
 
 function start(path: string, { tls, logger }: NatsServerOptions, listener: ChildListener): Child {
-  // Detached, so that Ctrl-C does not end it before the hosts.
+  // Detach the server, so that Ctrl-C in the terminal does not stop it before the hosts have stopped.
   const child = spawn("/bin/sh", ["-c", TETHER, PROGRAM, path], {
     detached: true,
     env: environment(),

@@ -40,7 +40,8 @@ export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFac
     const progress = leader?.info.progress.find((member) => member.replicaId === replicaId);
     const host = ctx.host(hostId);
     if (leader === undefined || progress === undefined || host?.state !== "Up" || ctx.isDiskFull(hostId)) continue;
-    // A silence that began before the host was up says nothing about its network.
+    // Count the member's silence only once its host has been up for a while. A silence that began before the host was
+    // up says nothing about its network.
     const isSilent = progress.silentMs > memberSilentMs && ctx.nowMs - host.sinceMs > 2 * memberSilentMs;
     const isStalled = tracked !== undefined && ctx.nowMs - tracked.movedMs >= 2 * memberSilentMs;
     if (isSilent || isStalled) ctx.memory.noteBrokenLink(hostId, leader.hostId);
@@ -55,7 +56,7 @@ export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFac
 export function hostsWithBrokenLinks(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();
   for (const { memberHostId: member, leaderHostId: leader, atMs } of ctx.view.memory.brokenLinks.values()) {
-    // Evidence from before a host changed its state does not count.
+    // Ignore a broken link that was recorded before one of the two hosts last changed its state (such as Up or Down).
     const isOutdated = [member, leader].some((hostId) => (ctx.host(hostId)?.sinceMs ?? 0) > atMs);
     if (isOutdated || ctx.nowMs - atMs >= NAMED_MS_MAX) continue;
     peers.set(member, new Set(peers.get(member)).add(leader));

@@ -150,7 +150,10 @@ export interface KvSnapshotHead {
  */
 export class KvSnapshotDecoder {
   readonly #onPair: (key: string, value: Buffer) => void;
-  /** The incomplete rest of the input, in pieces, and the minimum number of bytes that the next item needs. */
+  /**
+   * `#pieces` has the input that is not decoded yet, and `#have` is its total length. `#need` is the minimum number of
+   * bytes that the next item needs.
+   */
   #pieces: Buffer[] = [];
   #have = 0;
   #need = 14;

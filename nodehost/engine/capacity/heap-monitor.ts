@@ -266,14 +266,15 @@ export class HeapMonitor {
   }
 
   /**
-   * Among the new replicas whose data does not fit into the heap, abandons the one that started last. Returns true if
-   * there was one. Its data is then freed, so the heap is emptier than the last measurement says.
+   * Among the new replicas whose data does not fit into the heap, abandons the one that started last. Returns true if a
+   * replica was abandoned. Its data is then freed, so the heap is emptier than the last measurement says.
    */
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
-      // A replica that is still starting may be restoring a backup, so it is abandoned only if the heap is exhausted,
-      // and not merely full. A restore must be able to fill the heap as far as it was filled when the backup was made.
+      // `replica` is undefined while the new replica is still starting. It may then be restoring a backup, so it is
+      // abandoned only if the heap is exhausted, which is a higher threshold than full. A restore must be able to fill
+      // the heap as far as it was filled when the backup was made.
       if (!isExhausted && (!isFull || replica === undefined)) return false;
       return this.#liveBytes - liveBytesBefore >= GROWTH_SHARE * this.limitBytes;
     });
@@ -337,7 +338,8 @@ export class HeapMonitor {
     this.#polledMs = nowMs;
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
     if (this.#full !== undefined) this.#wasFullMs = nowMs;
-    // Notifications to peers may be lost, so keep repeating them for a while after the heap has stopped being full.
+    // Tell the peers repeatedly whether the heap is full, because a notification may be lost. Continue for a while
+    // after the heap has stopped being full, so that they learn that too.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
     this.#review(nowMs, this.#writtenBytes > 0);
@@ -345,9 +347,11 @@ export class HeapMonitor {
 
   /**
    * Sets the write budget from the estimated heap use. Requests a garbage collection if the estimate and the last
-   * measurement disagree on whether the heap is full. V8 by itself collects only when half of the remaining heap is
-   * used. A process that refuses writes is idle, so V8 would never collect there, and the heap would count as full
-   * forever.
+   * measurement disagree on whether the heap is full.
+   *
+   * Waiting for V8 is not enough: only a collection gives a new measurement, and V8 by itself collects only when half
+   * of the remaining heap is used. A process that refuses writes is idle, so V8 would never collect there, and the heap
+   * would count as full forever.
    */
   #review(nowMs: TimeMs, hasWritten: boolean): void {
     this.#tidyCaches();
@@ -362,8 +366,8 @@ export class HeapMonitor {
     const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
     this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
     this.#writtenBytes = 0;
-    // Count the unapplied entries too. Each host may lag on the shards that other hosts lead, so no host's heap
-    // reflects all accepted writes yet.
+    // Also count the entries that have arrived but are not applied yet. The live heap alone is not enough: each host
+    // may lag on the shards that other hosts lead, so no host's heap reflects all accepted writes yet.
     const { comingBytes } = data;
     this.#isSpokenFor =
       comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_SHARES.full * this.limitBytes;
@@ -378,8 +382,8 @@ export class HeapMonitor {
     this.#forgetMembers();
     this.#shareOut(usedBytes - cacheBytes);
     const data = this.#sum();
-    // Values of different sizes fill each other's gaps, so the estimated fragmentation may be too high. Cap it at the
-    // total size of V8's heap pages.
+    // `gapBytes` estimates the fragmentation: the unused gaps between values in V8's heap pages. Values of different
+    // sizes fill each other's gaps, so the estimate may be too high. Cap the sum at the total size of the pages.
     const takenBytes = Math.max(usedBytes, Math.min(usedBytes + data.gapBytes, this.#pageBytes()));
     this.#liveBytes = Math.max(takenBytes - cacheBytes, Math.min(takenBytes, this.#baseBytes + data.ownBytes));
     this.#dataBytes = data.bytes;
@@ -527,7 +531,8 @@ export class HeapMonitor {
     }
     for (const target of targets) {
       const peer = transport.peerAt?.(target);
-      // Followers may have no connection with each other yet. `beat` opens one, for the next notification.
+      // Followers may have no connection with each other yet. Skip such a peer this time: `beat` opens a connection,
+      // which the next notification can use.
       if (peer === undefined) transport.beat(target);
       else if (peer.wireVersionMax >= WIRE_VERSION_05) transport.pulse(target, pulse);
     }

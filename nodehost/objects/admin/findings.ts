@@ -14,8 +14,9 @@ const TEXT_CHARS_MAX = 500;
 export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
- * Why a stored item has a problem. `missing`: the module lacks the name. `newer`: a newer version has stored the item.
- * `hangs`: a function did not return. The last five are mistakes that no host would detect: see data-checks.ts.
+ * Why a stored item has a problem. `missing`: the application's module lacks the name that the item refers to. `newer`:
+ * a newer version has stored the item. `hangs`: a function did not return. The values from `unstable` on are mistakes
+ * that no host would detect: see data-checks.ts.
  */
 export type FindingCause =
   | "missing"

@@ -79,7 +79,10 @@ class ChildSnapshot {
   readonly #rows: ChildRowFilter;
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
-  /** The current input buffer, and the range of its kept frames that is not yet copied to `#pieces`. */
+  /**
+   * The current input buffer. `#keptFrom` and `#keptTo` mark a run of frames in it that the child shard keeps, and that
+   * are not yet added to `#pieces`.
+   */
   #input: Buffer = Buffer.alloc(0);
   #reader = new ValueReader(this.#input);
   #keptFrom = 0;

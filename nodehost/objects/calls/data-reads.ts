@@ -1,4 +1,7 @@
-/** One shard's part of `keys`, `find` and `follow`: pages of keys, of an index, and of the rows of a collection. */
+/**
+ * Reads one shard's part of the results of three client methods: a page of object keys for `keys`, a page of an index
+ * for `find`, and a page of a collection's rows for `follow`.
+ */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { detailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
@@ -62,7 +65,10 @@ export function collectionTailOf(machine: ShardMachine, { type, key, collection 
   return { exists: stored !== undefined, born, last };
 }
 
-/** Returns a function that gives the value of a stored row in the form of this host's version. */
+/**
+ * Returns a function that gives the value of a stored row, converted to the version of the object's type that this host
+ * has.
+ */
 function rowReader(
   machine: ShardMachine,
   followed: FollowedCollection,

@@ -79,7 +79,8 @@ export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "ins
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
   /**
-   * Returns the due effects that run before all others, because calls to their expired objects are waiting for them.
+   * Returns the due effects that run before all others. They belong to expired objects for which calls are waiting, and
+   * such an object is removed only after these effects (tasks/expirer.ts).
    */
   called(): Iterable<EffectTask>;
 }
@@ -258,7 +259,8 @@ export class EffectRunner {
   }
 
   /**
-   * Reports the requeued attempts that an earlier shutdown could not commit, before this replica counts them as failed.
+   * Reports the attempts that an earlier shutdown has interrupted, but could not requeue through the log. This must
+   * happen first, or this replica would count them as failed.
    */
   async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
     const { shardId, machine } = this.#replica;
@@ -334,8 +336,9 @@ export class EffectRunner {
   }
 
   /**
-   * Replaces `#step` while the shard is paused or frozen for a split. A claim that was not applied before the freeze is
-   * refused, so only the attempts whose claim is in the state machine begin.
+   * Runs instead of `#step` while the shard is paused, or frozen for a split. An attempt to run an effect must first be
+   * claimed in the log, and a claim that was not applied before the freeze is refused. So only the attempts whose claim
+   * is already in the state machine begin.
    */
   #stepWaiting(): void {
     this.#resign();
@@ -373,8 +376,8 @@ export class EffectRunner {
   }
 
   /**
-   * Claims the due effects that get a concurrency slot, and gives up attempts without a heartbeat. Returns the delay
-   * until the next step is needed.
+   * Claims the due effects that get a concurrency slot, and gives up the attempts whose replica has stopped sending
+   * heartbeats for them. Returns the delay until the next step is needed.
    */
   #serve(): number | undefined {
     if (this.#parts.crashGuard.isReporting) return undefined;
@@ -382,8 +385,9 @@ export class EffectRunner {
     const queue = this.#currentQueue();
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
-    // Start effects only if all waiting reports fit into one entry, because the memory budget for effects counts
-    // unprocessed results only once they are in the log.
+    // Start effects only if all waiting reports (of how earlier attempts have ended) fit into one entry. The memory
+    // budget for effects counts unprocessed results only once they are in the log, so it does not limit the results
+    // that pile up here.
     if (this.#nextReports().length === this.#reports.length) {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
@@ -410,8 +414,8 @@ export class EffectRunner {
     const removed = new Map<number, boolean>();
     for (const [id, heardMs] of this.#heardMs) {
       const task = this.#stored(id);
-      // Skip this replica's own attempts while it stops. Their claim may be applied before the report that requeues
-      // them.
+      // Skip this replica's own attempts while it stops. The claim of such an attempt may be applied before the report
+      // that requeues it, so it can appear here although it is already dealt with.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
       // The masters remove a dead host's replica only long after its lease has ended, when its attempts have already
       // failed. So if the replica that runs this attempt is removed, it was moved on purpose, and the attempt is
@@ -427,7 +431,7 @@ export class EffectRunner {
     }
   }
 
-  /** Ends an attempt of this replica because of a planned stop. */
+  /** Ends an attempt to run an effect on this replica, because the host or the replica is being stopped on purpose. */
   #stop(attempt: Attempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
@@ -548,7 +552,8 @@ export class EffectRunner {
 
   /** Drops the attempt unless the state machine still has its claim, or could still accept that claim. */
   #check(attempt: Attempt): void {
-    // The children have the tasks of a retired shard, and decide which claims are still valid.
+    // After a split, the child shards have the tasks of this retired shard, and they decide which claims are still
+    // valid.
     if (this.#isForwarding) return;
     const task = this.#stored(attempt.task.id);
     const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
@@ -580,8 +585,8 @@ export class EffectRunner {
   };
 
   #failed(task: EffectTask, attempt: number, answer: Answer, retryAfterMs = 0): void {
-    // If the effect waits for a newer version, do not apply this host's attempt limit: that version may have another
-    // one.
+    // If the effect waits for a newer version of its object type, do not apply the attempt limit of this host's
+    // version. The newer version may have a different limit.
     const effect =
       taskVersionBlockReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};

@@ -50,7 +50,8 @@ export interface Target {
  */
 export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
   if (USUAL_PATH.test(url)) return { host: headers.host ?? "", path: url, search: "" };
-  // Node gives each byte as a character, and some clients send UTF-8 without percent-encoding.
+  // Percent-encode the non-ASCII bytes. Some clients send UTF-8 without doing so, and Node gives each such byte as one
+  // character.
   const ascii = url.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
   // Proxies send a whole URL, whose host takes the place of the header (RFC 9112, 3.2.2).
   const [, host = headers.host ?? "", path = "", search = ""] =
@@ -59,8 +60,8 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
 }
 
 /**
- * Reads and validates a request as a call. `onBytes` is called with the size of each buffered part of the body, and at
- * the end with their negative sum.
+ * Reads and validates a request as a call. `onBytes` lets the caller track the buffered bytes: it is called with the
+ * size of each buffered part of the body, and at the end with the negated total, which releases them.
  */
 export async function readCall(
   request: IncomingMessage,
@@ -132,7 +133,10 @@ function parametersOf(search: string): { readonly inUrl: string; readonly ignore
   return { inUrl: args, ignored };
 }
 
-/** Accepts only JSON, against CSRF: browsers post forms and plain text cross-origin without a CORS preflight. */
+/**
+ * Accepts only JSON, which protects against CSRF. A browser posts forms and plain text to another origin without a CORS
+ * preflight, but not JSON.
+ */
 function checkType({ headers }: IncomingMessage): void {
   const { "content-type": type = "missing", "content-encoding": packing = "" } = headers;
   if (!/^application\/json\s*(;|$)/i.test(type)) {

@@ -27,7 +27,10 @@ export class WaitingConnections {
   readonly #mayLog: (kind: string) => boolean;
   /** The number of calls in progress on each open connection. A client can pipeline several requests. */
   readonly #calls = new Map<Connection, number>();
-  /** `#waiting` and `#held` are ordered by when each connection began to wait. */
+  /**
+   * `#waiting` has the connections on which the server waits for the client. `#held` has, for each connection, the
+   * bytes of incomplete bodies and unread answers. Both are ordered by when each connection began to wait.
+   */
   readonly #waiting = new Set<Connection>();
   readonly #held = new Map<Connection, number>();
   #bytes = 0;

@@ -30,8 +30,10 @@ export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Index
 }
 
 /**
- * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". The
- * indexes are included for a rolling restart that changes only an index. The replicas with the old code then keep
+ * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". A replica
+ * with older versions becomes the runner (runner-election.ts).
+ *
+ * The indexes are included for a rolling restart that changes only an index. The replicas with the old code then keep
  * running the commands during the restart, so the shard switches to the new code only once.
  */
 export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
@@ -51,7 +53,10 @@ export function versionsOfTypes(versions: Versions): [type: string, version: num
   return [...versions].filter(([name]) => !name.includes(SEPARATOR));
 }
 
-/** False if no replica has the code of this index any more, so that it is about to be replaced. */
+/**
+ * False if no replica's definitions have this index in this version any more. The stored index is then about to be
+ * replaced.
+ */
 export function isIndexInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
   return [versionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
     const own = versions.get(type + SEPARATOR + name);

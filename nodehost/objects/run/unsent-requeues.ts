@@ -21,6 +21,10 @@ const FILE_BYTES_MAX = 16 * 1024 * 1024;
  */
 export type Requeue = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
 
+/**
+ * Keeps in a file the effect attempts that a stopping host could not requeue through the log, so that the next start
+ * can report them.
+ */
 export class UnsentRequeues {
   readonly #files: Files;
   readonly #path: string;

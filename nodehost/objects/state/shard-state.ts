@@ -18,6 +18,10 @@ import { rewindEntry } from "./entry.js";
 import type { SnapshotHead } from "./snapshot.js";
 import { SplitPhase } from "./split.js";
 
+/**
+ * Where a shard is in its life. "open" is normal operation. A shard is "paused" after a restore from a backup, "frozen"
+ * while it takes part in a split, and "retired" once a split has replaced it.
+ */
 export type ShardState = "open" | "paused" | "frozen" | "retired";
 
 const PAUSE_SENDER = MASTER_SHARD;

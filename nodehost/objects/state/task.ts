@@ -37,7 +37,7 @@ export const EXPIRY_LABEL = "";
  * reply).
  */
 export const DROPPED = "dropped";
-/** The code of an effect that a command has canceled. */
+/** The error code in the result of an effect that a command has canceled. */
 export const CANCELED = "canceled";
 
 /** How an effect or an ask has ended. `Returned` and `Refused` have the same values as in `AnswerKind`. */
@@ -55,8 +55,8 @@ export interface Completion {
 
 interface Work extends Message {
   /**
-   * The task's type version and id seed. Every task has a provenance from feature level 4 on, but messages in flight
-   * may not.
+   * The version that the object's type had when the task was stored, and the seed for the ids of the work that the task
+   * creates. Every task has a provenance from feature level 4 on, but messages in flight may not.
    */
   readonly provenance?: Provenance | undefined;
 }

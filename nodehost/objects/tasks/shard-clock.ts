@@ -35,6 +35,7 @@ export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time" | "knowsTi
   return replica.knowsTime() ? Math.max(0, replica.machine.answers.timeMs - replica.time()) : 0;
 }
 
+/** The time that a shard's commands and tasks see. It never goes back, even if the hosts' clocks do. */
 export class ShardClock {
   readonly #replica: ReplicaPort;
   readonly #election: Pick<RunnerElection, "isRunner">;
@@ -55,8 +56,8 @@ export class ShardClock {
   }
 
   /**
-   * Returns the time for a command or task, which is committed with its outcome. Queries must not use it, because the
-   * next runner's time may be behind it.
+   * Returns the time for a command or task. That time is committed with the outcome, so the next runner continues from
+   * it. Queries must not use it: they commit nothing, so the next runner's time may be behind the time that they saw.
    */
   now(): number {
     const { env, machine } = this.#replica;

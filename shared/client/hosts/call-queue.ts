@@ -25,9 +25,10 @@ import { NEVER } from "./fate.js";
  */
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
- * A call to an object counts as large from this size on. Large calls have a queue of their own, where small calls can
- * overtake them. Proposals and reads on the call stream must keep their order, so they count as large only if they have
- * this size and are sent as separate gRPC calls.
+ * A call to an object counts as large from this size on. Large calls have a queue of their own, so that small calls can
+ * overtake them.
+ * A proposal or read of this size counts as large only if it is sent as a separate gRPC call. Those on the call stream
+ * must keep their order, so they never count as large.
  */
 const LARGE_BYTES = 32 * 1024;
 /**
@@ -41,7 +42,7 @@ const LONG_WAIT_SHARE = 1 / 4;
 interface Shard<Call extends QueuedCall> {
   readonly shardId: ShardId;
   open: number;
-  /** The part of `open` that the client has stopped waiting for. */
+  /** The part of `open` (the calls that are sent and not yet answered) that the client has stopped waiting for. */
   abandoned: number;
   smallBytes: number;
   largeBytes: number;
@@ -74,7 +75,10 @@ export class CallQueue<Call extends QueuedCall> {
   #open = 0;
   #openBytes = 0;
   #waiting = 0;
-  /** The cached current time. It does not advance while calls are added, so a burst is accepted as a whole. */
+  /**
+   * The cached current time, which `advance` updates. It stays the same while calls are added, so the first calls of a
+   * burst do not seem to have waited already, and the burst is accepted as a whole.
+   */
   #nowMs = 0;
   #servedMs = NEVER;
 

@@ -118,7 +118,8 @@ export class HostFinder {
   }
 
   #survey(addresses: readonly string[]): Survey {
-    // The registry streams from the first host that answers, so the random order spreads the clients over the hosts.
+    // The client's registry streams its data from the first host that answers. Asking in random order therefore spreads
+    // the clients over the hosts.
     return new Survey(shuffled(addresses, this.#options.env.random), async (address) => {
       try {
         const deploymentId = await this.#options.ask(address);

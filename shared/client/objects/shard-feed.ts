@@ -3,8 +3,9 @@
  * changed, without the value. When a page does not reach the end of the log, the reader is behind. It then first
  * collects a backlog: the remaining items, without duplicates. Afterwards it asks for their values.
  *
- * Invariants: the items of each object are delivered in log order. Each page begins with the oldest item, so the position
- * advances. The position never passes an undelivered item, so the backlog can be dropped at any time.
+ * Invariants: the items of each object are delivered in log order. Each page begins with the oldest undelivered item,
+ * so the reader's position in the log advances. The position never passes an undelivered item, so the backlog can be
+ * dropped at any time without losing a change.
  */
 import type { ChangesPage, ChangesRequest } from "../../objects/changes.js";
 import {
@@ -74,8 +75,8 @@ export class ShardFeed {
    * Discards the finished backlog, adjusts the page size, and returns the page.
    *
    * The page size matters for point-in-time recovery: the feed can set a mark only if a single page delivers all
-   * outstanding changes. If writers have filled another page while a backlog was delivered, pages are too small for
-   * that, so their size doubles. It halves again when most of their space is unused.
+   * outstanding changes. If the changes that were written while a backlog was delivered again exceed one page, pages
+   * are too small for that, so their size doubles. It halves again when most of their space is unused.
    */
   #endBacklog(page: SizedChangesPage): SizedChangesPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {

@@ -50,8 +50,8 @@ export class SlotMap {
   #version = 0;
 
   /**
-   * `wanted`: the keyspace's name. If undefined, the map picks the deployment's default or only keyspace, and then
-   * keeps it.
+   * `wanted` is the keyspace's name. If it is undefined, the map picks the deployment's default or only keyspace, and
+   * then stays with that keyspace.
    */
   constructor(registry: Registry, wanted: string | undefined) {
     this.#changes = registry.watch()[Symbol.asyncIterator]();
@@ -133,7 +133,7 @@ export class SlotMap {
     return shardId;
   }
 
-  /** Resolves to all shards of any keyspace, and waits like `within`. */
+  /** Resolves to all shards of the named keyspace, which need not be this map's own. Waits like `within`. */
   async allWithin(keyspace: string, timeoutMs = 0): Promise<readonly ShardId[]> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
     await this.#created(keyspace, timeoutMs);
@@ -185,7 +185,9 @@ export class SlotMap {
     return shardIds;
   }
 
-  /** Resolves when the keyspace is no longer being created, or has the shard of `slot`. */
+  /**
+   * Resolves when the keyspace is no longer being created, or earlier if the shard that owns `slot` is already known.
+   */
   async #created(keyspace: string, timeoutMs: number, slot = -1): Promise<void> {
     let signal: AbortSignal | undefined;
     while (this.#creating.includes(keyspace) && !this.#slots(keyspace)?.[slot]) {

@@ -60,8 +60,8 @@ export class Calls {
   /** The backlog of each object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
   /**
-   * The overload period of the whole client. It begins when a call times out before it was sent, which also detects an
-   * overload that is spread over many objects.
+   * The period after an overload in which further calls are rejected early. It applies to the whole client, and begins
+   * when a call times out before it was sent. So it also detects an overload that is spread over many objects.
    */
   readonly #overload = new OverloadPeriod(0.5);
   #answers = 0;
@@ -91,8 +91,8 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // Count this as overload only if other calls were answered meanwhile. During an outage calls time out too, but
-        // the queue does not advance.
+        // A call that timed out before it was ever sent indicates overload, but only if enough other calls were
+        // answered meanwhile. During an outage calls time out too, but the queue does not advance.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
@@ -168,8 +168,8 @@ export class Calls {
   }
 
   /**
-   * Returns the first waiting small call that may overtake. Calls to one object keep their order, so a call behind a
-   * large call to the same object may not.
+   * Returns the first waiting small call that may overtake the large calls ahead of it. Calls to one object keep their
+   * order, so a small call is skipped if a large call to the same object waits ahead of it.
    */
   #firstSmall(): Call | undefined {
     const blocked = new Set<Backlog<Call>>();
@@ -211,7 +211,8 @@ export class Calls {
 
   #onFailure(call: Call, failure: Failure): void {
     const { timeMs, outcome, code } = failure;
-    // A rejection of the last attempt says nothing about earlier ones, unless it is the answer of the command itself.
+    // The outcome is known only if this was the sole attempt, or if the failure is the answer of the command itself.
+    // Otherwise an earlier attempt may have been applied, although the last one was rejected.
     const isKnown = call.attempts === 1 || code === "DL_ERR_COMMAND_FAILED";
     if (timeMs !== undefined && isKnown && outcome === "rejected" && call.corrections < CORRECTIONS_MAX) {
       call.corrections += 1;

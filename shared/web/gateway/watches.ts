@@ -53,7 +53,8 @@ export class Watches {
         if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
         else {
           const { value, refusal } = newest;
-          // A reopened watch on the hosts begins with the current answer, which the browser usually has already.
+          // Do not send the same answer twice. When the watch on the hosts is reopened, it begins with the current
+          // answer, which the browser usually has already.
           const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
           sent = newest;
           if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });

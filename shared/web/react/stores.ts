@@ -24,7 +24,7 @@ const RETRY_MS = 500;
 const RETRY_MAX_MS = 10_000;
 /** A client makes at most five retries per second, however many of its hooks have failed. */
 const RETRY_GAP_MS = 200;
-/** A retry on the same connection would fail with these errors again. */
+/** These errors are not retried, because a retry on the same connection would fail in the same way. */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
 /**
@@ -185,7 +185,8 @@ class Store {
     const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
     this.#user = user;
     this.#owner = user ?? this.#owner;
-    // Clear the error when the user changes: a `Refusal` can carry data, so an error is private to its user too.
+    // An error is cleared when the client's state is "open" at a connection change, and when the user changes. The
+    // latter is for privacy: a `Refusal` can carry data, so an error belongs to its user too.
     const hasOldError = this.#error !== undefined && (hasChanged || this.#client.state === "open");
     if (isAnotherUser || hasOldError) this.#restart(isAnotherUser);
     else if (hasChanged && this.#snapshot !== undefined) this.#publish();

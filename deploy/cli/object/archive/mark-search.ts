@@ -10,8 +10,9 @@ import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } fr
 /** A mark that is older than this counts as stale, because a running archiver writes marks more often. */
 export const STALE_MS = 10_000;
 /**
- * The time span of a base directory is estimated from one time per file (base-times.ts). If the clock has jumped, marks
- * can lie outside the estimate by up to the time for which a file stays open. This margin is then added at both ends.
+ * A base is one directory of the archive. The time span of its marks is estimated from one sampled time per file
+ * (base-times.ts). If the clock has jumped, marks can lie outside the estimate by up to the time for which a file stays
+ * open. So if the sampled times are out of order, this margin is added at both ends of the span.
  */
 const SAMPLE_ERROR_MS = 120_000;
 
