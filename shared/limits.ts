@@ -164,8 +164,8 @@ export const LIMITS = {
   /** Size of one row of a collection. */
   objectRowBytesMax: 1024 * 1024,
   /**
-   * Total size of everything that a command writes if it changes rows of a collection. The command shares a log entry
-   * of 4 MiB with up to 512 KiB of other commands.
+   * Total size of everything that a command writes if it changes rows of a collection. It is below the 4 MiB of a log
+   * entry, because the command shares its entry with up to 512 KiB of other commands.
    */
   objectOutcomeBytesMax: 3 * 1024 * 1024,
   /** Number and size of the rows that one `list` of a collection returns. */

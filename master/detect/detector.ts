@@ -302,7 +302,8 @@ export class FailureDetector {
     const { mode, reasons } = this.#mode();
     const connected = this.#leading && this.#clock.running;
     const mayPlan = mode === "normal" || mode === "braked";
-    // Restarting a replica on its own host is always safe, so a large outage does not prevent it.
+    // `mayRestart` does not depend on `mode`: restarting a replica on its own host is always safe, so a large outage
+    // does not prevent it.
     const isNew = nowMs - this.#leadSinceMs < this.#timing.warmUpMs;
     const mayRestart = connected && (this.#warm || !isNew) && nowMs >= this.#quietUntilMs;
     const repairFraction = mode === "normal" ? 1 : mode === "braked" ? BRAKE_FRACTION : 0;
@@ -354,7 +355,9 @@ export class FailureDetector {
     this.#missed = undefined;
     this.#updateIsolation();
     this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, this.#clock.nowMs);
-    // If another host reports from a silent host's address, the silent host will never report again.
+    // `taken` has the addresses from which hosts are reporting. If another host reports from a silent host's address,
+    // the silent host will never report again, so it need not be waited for. That matters only during the warm-up and a
+    // large outage.
     const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
     const active = this.#updateHosts();
     const expected = active.filter(isExpected);
@@ -612,7 +615,8 @@ export class FailureDetector {
       crashedMs: Number.isFinite(host.failureHistory.lastCrashMs) ? host.failureHistory.lastCrashMs : undefined,
       returnedMs: host.returnedMs,
     };
-    // While the masters wait for the host's failed zone to return, the host is still expected back.
+    // Do not report the host as long silent while the masters wait for its failed zone to return, because the host is
+    // then still expected back.
     const longSilent = host.longSilent && !this.#isZoneHeld(host);
     const unheard = !fresh && this.#isReporting(host);
     return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };

@@ -68,7 +68,10 @@ export class TrackedHost {
    * timeout without a report (`restartTtl`), which does not change this flag.
    */
   reporting = false;
-  /** See `HostView.longSilent`. A report resets it, but restarting the timeout does not. */
+  /**
+   * True if the host has been silent for a long time (see `HostView.longSilent`). A report resets it, but restarting
+   * the timeout does not.
+   */
   longSilent = false;
   /** The result of the last API probe since the host's last report. */
   apiProbe: ApiProbe | undefined;
@@ -129,7 +132,10 @@ export class TrackedHost {
     this.gaps = gaps;
   }
 
-  /** Restarts the timeout: the host is neither alive nor dead until it reports or the timeout expires. */
+  /**
+   * Restarts the timeout for the host's silence. The host counts as neither alive nor dead until it reports or the
+   * timeout expires.
+   */
   restartTtl(nowMs: number, gaps: number): void {
     this.baseMs = nowMs;
     this.gaps = gaps;
@@ -177,8 +183,8 @@ export class TrackedHost {
   }
 
   #judgeNewStart(info: NodeHostInfo, fresh: boolean): Judgement {
-    // Peers have detected that the new process runs on a copy of the data directory. It must not replace the original
-    // process, which is still reporting.
+    // `directoryFault` means that peers have detected that the new process runs on a copy of the data directory. The
+    // new process must not replace the original one, which is still reporting.
     if (fresh && !this.stopping && info.directoryFault !== "") return { verdict: "cloned", why: info.directoryFault };
     const { recoveredSequence } = info;
     if (recoveredSequence >= this.#durableSequence) return ACCEPTED;
@@ -257,8 +263,9 @@ export class TrackedHost {
   }
 
   /**
-   * True if the host has been isolated from its peers for `downMs`. This check is needed because, if the host's link
-   * works in one direction, it is possible that no leader ever reports the host as unreachable.
+   * True if the host has been isolated from its peers for `downMs`. The reports of leaders are not enough to detect
+   * that: if the host's link works in one direction, it is possible that no leader ever reports the host as
+   * unreachable.
    */
   isCutOff(nowMs: number): boolean {
     return this.#isolation !== "" && !this.inMaintenance && nowMs - this.#isolatedSinceMs >= this.#timing.downMs;

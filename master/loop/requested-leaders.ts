@@ -9,8 +9,8 @@ import type { ReportView } from "../detect/index.js";
 
 const REQUEST_MS = 30_000;
 /**
- * Minimum time for which a request is kept. The planner must see each request, even if the replica leads already, so
- * that balancing respects the operator's choice.
+ * Minimum time for which a request is kept, even if the requested replica leads already. The planner must see each
+ * request, because only then does balancing respect the operator's choice.
  */
 const KEPT_MS_MIN = 2_000;
 

@@ -237,8 +237,9 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   const { ctx, shard } = scope;
   const isNonVoter = facts.role === "nonVoting";
   const caughtUp = evidence.isLeader || isCaughtUp(scope, evidence, isNonVoter);
-  // A new member acknowledges its snapshot before it has restored it. Until it is restored, the member can neither
-  // serve nor lead. Only large shards wait for this: a small one is restored before its host reports again.
+  // A new member acknowledges its snapshot before it has restored it, so it looks caught up although it can neither
+  // serve nor lead yet. Only for a large shard does the planner wait for the restore: a small snapshot is restored
+  // before the member's host reports again.
   facts.restoring = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
   // A stalled voter (one that applies no entries) continues to acknowledge entries, so it stays live. A stalled
   // non-voting member does not count as live, because it must not be promoted.
@@ -253,8 +254,9 @@ function isCaughtUp(
   isNonVoter: boolean,
 ): boolean {
   if (leader === undefined || seenByLeader === undefined || seenByLeader.match === 0) return false;
-  // A new member can be only a few entries behind and still need a long time, if they are large and its link is slow.
-  // Promoting it before it has them would delay commits.
+  // `behindMs` is set if the member has been missing committed entries for unusually long. A new member can be only a
+  // few entries behind and still need a long time, if those entries are large and its link is slow. Promoting it before
+  // it has them would delay commits.
   if (isNew && isNonVoter && seenByLeader.behindMs !== undefined) return false;
   return seenByLeader.match + ctx.view.config.catchUpEntries >= leader.info.commit;
 }
@@ -350,12 +352,14 @@ function trackApplyTrouble(
 ): boolean {
   if (info === undefined) return false;
   const { kind, servesOn } = trouble;
-  // Damaged data does not heal, so there is no grace period. But a damaged leader that still serves cannot send a
-  // snapshot to a replacement, so in that case all members stay.
+  // Damaged data does not heal, so there is no grace period. The exception is `servesOn`: a damaged replica still
+  // serves if no other voter is healthy. A leader in that state cannot send a snapshot to a replacement, so in that
+  // case all members stay.
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   const timers = ctx.memory.member(info.shardId, info.replicaId);
-  // Only the leader's report can show that a stuck replica is at fault. Each membership change causes a planning pass
-  // without that report, so keep the timer running through such a pass.
+  // A stuck replica counts as at fault only while the leader's report shows that the leader has applied the entry (see
+  // `troubleOf`). Each membership change causes a planning pass without that report. Keep the timer running through
+  // such a pass, or it would start again.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
   // Do not replace a stuck member here, nor a slow member that is no voter. Do not replace a slow leader either: if the
   // load of leading makes it slow, the next leader would be just as slow.

@@ -117,8 +117,8 @@ export class ShardChecks {
     this.tombstones.see(shard);
     const pass = applyShardRules(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
-    // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader is no sign
-    // of a missing report, so it does not count.
+    // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader lacks one
+    // even if all reports have arrived, so it does not count.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
     if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;
     if (!isSettled(ctx, pass)) this.#unsettled.push(shardId);
@@ -131,8 +131,9 @@ export class ShardChecks {
 }
 
 /**
- * True if it is worth waiting for a report from the shard's leader. It is not if the shard's quorum depends on one
- * silent machine, or if an operator has declared the hosts of all its members lost.
+ * True if it is worth waiting for a report from the shard's leader. That is false in two cases: the shard has no quorum
+ * without its silent hosts, and these are all on one machine; or an operator has declared the hosts of all its members
+ * lost.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;

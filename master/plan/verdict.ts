@@ -29,7 +29,10 @@ const NO_REFUSALS = /^0\.[0-6](\.|$)/;
  */
 export type Certainty = "confirmed" | "presumed" | "lost";
 
-/** The assessment of a shard's leader, quorum, acceptance of writes, and spread. */
+/**
+ * The assessment of a shard: whether it has a leader and a quorum, whether it accepts writes, and whether its voters
+ * are well spread over labels such as `zone`.
+ */
 export interface ShardVerdict {
   /**
    * The leader is "confirmed" if a current report shows it, and it has the membership that the masters have recorded

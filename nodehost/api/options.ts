@@ -117,8 +117,9 @@ export interface HostLimits {
 /** How a host connects to its masters. The options for credentials and TLS apply if `nats` names servers. */
 export interface MasterLink extends NatsAccess {
   /**
-   * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any string:
-   * the host does not connect to it, and passes it to the client's methods as `url`. There is no default.
+   * URLs of NATS servers, or a `Bus`, which the caller must close. If `client` is set, this option is optional and may
+   * be any string: the host does not connect to it, and passes it to the client's methods as `url`. There is no
+   * default.
    */
   readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */
@@ -188,7 +189,8 @@ export function checkTarget(target: Target): void {
 /** Throws DL_ERR_INVALID_ARGUMENT unless `members` is a Map with replica ids as its keys. */
 export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Target>): void {
   const given: unknown = members;
-  // Maps of other libraries and of other realms, such as that of a test runner, are not instances of Map.
+  // Do not use `instanceof`: maps of other libraries and of other realms, such as that of a test runner, are not
+  // instances of Map.
   if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
     throw invalid(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
   }

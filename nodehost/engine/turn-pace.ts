@@ -84,8 +84,8 @@ export class TurnPacer {
 
   #run(): void {
     this.#next = undefined;
-    // Check `#waitedLong` only now, after all input was handled. The end of the append may have been part of that
-    // input, and `appended` has then cleared the flag.
+    // A wait that has timed out suspends waiting for a few ticks. Check `#waitedLong` only now, after all input was
+    // handled: the end of the append may have been part of that input, and `appended` has then cleared the flag.
     if (this.#waitedLong) this.#hurryTicks = HURRY_TICKS;
     this.#waitedLong = false;
     if (this.#stopped) return;

@@ -30,7 +30,8 @@ export function pinHandlers(host: HostCalls): PinHandlers {
   };
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
-      // Only shards of objects can be pinned: a custom state machine need not support two prepared snapshots at a time.
+      // Only shards of objects can be pinned. A pin is a prepared snapshot that may coexist with an ordinary one, and a
+      // custom state machine need not support two prepared snapshots at a time.
       throwUnlessObjectShard(host, shardId);
       await pins.get(shardId)?.close();
       const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));

@@ -26,9 +26,9 @@ const PROBE_STEP_BYTES = 1024 * 1024;
 const NEW_ROOM_BYTES = 64 * 1024;
 
 /**
- * Commits to one environment. lmdb prints each failed commit on stderr, so after a full disk the next commit is tried
- * only when space has been freed. The 4th, 8th, 16th, … commit is tried regardless, because a smaller commit may fit
- * into the file's free pages.
+ * Commits to one LMDB environment. The lmdb package prints each failed commit on stderr. So once a commit has found the
+ * disk full, later commits fail without being tried until space has been freed. The 4th, 8th, 16th, … of them is tried
+ * regardless, because a smaller commit may fit into the file's free pages.
  */
 export class LmdbWriter {
   readonly #directory: string;

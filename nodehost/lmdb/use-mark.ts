@@ -82,7 +82,8 @@ export class InUseMarkerFile {
       if (length !== this.#length) truncateSync(this.#path, length);
       this.#length = length;
     } catch {
-      // Ignore the error: with either length, the file is checked after a crash.
+      // Ignore the error: whichever length the marker has, the LMDB is checked after a crash. The length only decides
+      // when.
     }
   }
 }

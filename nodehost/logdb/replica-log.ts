@@ -139,7 +139,10 @@ export class ReplicaLog<R extends LogRange> {
     this.#precedingTerm = term;
   }
 
-  /** Sets the bounds from a checkpoint during recovery. The positions of the entries follow later. */
+  /**
+   * Sets the bounds from a checkpoint during recovery. The log has no ranges yet: they are added later, when the
+   * positions of the entries on disk are known.
+   */
   adopt(first: Index, last: Index, precedingTerm: Term): void {
     this.reset(first - 1, precedingTerm);
     this.#last = last;

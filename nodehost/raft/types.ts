@@ -19,8 +19,8 @@ export interface PromotionPolicy {
    */
   readonly maxLagEntries: number;
   /**
-   * Number of consecutive catch-up rounds that the member must finish within an election timeout each, and within
-   * `maxLagEntries`, before it is promoted.
+   * Number of consecutive good catch-up rounds after which the member is promoted. A round is good if the member
+   * finishes it within an election timeout, and then lags by at most `maxLagEntries`.
    */
   readonly rounds: number;
   /** The leader abandons the promotion after this time. */
@@ -43,8 +43,9 @@ export interface RaftConfig {
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;
   /**
-   * True for a witness. It votes and acknowledges, but never leads, and it accepts only entries and snapshots without
-   * their data, which all other members refuse. A replica never changes from one kind to the other.
+   * True for a witness. A witness votes and acknowledges, but never leads. It accepts entries and snapshots only
+   * without their data, and all other members accept them only with their data. A replica never changes from one kind
+   * to the other.
    */
   readonly witness: boolean;
   readonly preVote: boolean;
@@ -95,9 +96,10 @@ export type TunableRaftConfig = Pick<
 /** Reads entries that the core no longer keeps in memory. */
 export interface LogReader {
   /**
-   * Returns blocks from `first` up to `last` at most, about `maxBytes` of them. "pending": they are being read from
-   * disk, and the caller of the core then calls `Raft.entriesFetched`. "compacted": they are deleted, and the core
-   * sends a snapshot instead.
+   * Returns blocks from `first` up to `last` at most, about `maxBytes` of them.
+   * - "pending": the blocks are being read from disk. The caller of the core calls `Raft.entriesFetched` when they are
+   *   available.
+   * - "compacted": the blocks are deleted, and the core sends a snapshot instead.
    */
   slice(first: Index, last: Index, maxBytes: number): readonly EntryBlock[] | "pending" | "compacted";
   /** Term at `index`; undefined if that entry is compacted. */
@@ -112,10 +114,11 @@ export interface RaftStart {
   /** Last applied index: that of the snapshot or, without one, the index before the log. */
   readonly applied: Index;
   /**
-   * Last index that an on-disk state machine already contains; 0 if the state machine is not of that kind. This index
-   * is committed even if the saved commit index is lower. A leader that used the lower commit index could not stream
-   * the state machine's state to a follower, because that state would be ahead of its commit index. And without that
-   * follower, it might be unable to commit anything.
+   * Last index that an on-disk state machine already contains; 0 if the state machine is not of that kind.
+   *
+   * The core treats this index as committed, even if the saved commit index is lower. A leader that used the lower
+   * commit index could not stream the state machine's state to a follower, because that state would be ahead of the
+   * leader's commit index. And without that follower, the leader might be unable to commit anything.
    */
   readonly held: Index;
   /** First index in the log, and the term of the entry before it. */
@@ -168,8 +171,8 @@ export interface ReadState {
 export type DropReason = "noLeader" | "notMember" | "witness" | RefusalReason;
 
 /**
- * A report of `count` requests, from `firstKey` on, that this replica certainly did not append. The client may retry
- * them.
+ * A report that this replica has dropped `count` requests, from `firstKey` on. It certainly did not append them, so the
+ * client may retry them.
  */
 export interface Dropped {
   readonly kind: "propose" | "readIndex";
@@ -244,8 +247,8 @@ export interface Output {
   /** Set if leader or term changed since the last output. leaderId 0 = no known leader. */
   readonly leader: { readonly leaderId: ReplicaId; readonly term: Term } | undefined;
   /**
-   * A received snapshot is durably recorded in the log. The state machine must restore it before it applies anything
-   * else.
+   * Set when a received snapshot has been durably recorded in the log. The state machine must restore it before it
+   * applies anything else.
    */
   readonly restore: SnapshotMeta | undefined;
   /** Result of a leadership transfer, reported exactly once unless this replica stops earlier. */
@@ -294,8 +297,8 @@ export interface Leaderless {
 /** Why a replica cannot lead or follow, as another member reported. */
 export type BlockedReason =
   /**
-   * The member refused its vote because its log is more complete: it ends at this entry. The missing entries may be
-   * committed.
+   * The member `by` refused its vote because its log is more complete: that log ends at `lastIndex` and `lastTerm`. The
+   * entries that this replica lacks may be committed.
    */
   | { readonly kind: "logAhead"; readonly by: ReplicaId; readonly lastIndex: Index; readonly lastTerm: Term }
   /** The leader treats this replica as a witness although it is not one, or the other way round. */
@@ -464,7 +467,7 @@ export interface RaftCore {
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean;
   /** Ends quiescence, even if other members may still be quiesced. Does nothing to a replica that is not quiesced. */
   wake(nowMs: TimeMs): void;
-  /** The leader's host has failed: a quiesced replica starts or awaits an election. */
+  /** Call this when the leader's host has failed. A quiesced replica then starts or awaits an election. */
   leaderGone(nowMs: TimeMs): void;
   /**
    * Records that the host of `member` was in contact at `atMs`. For a quiesced replica this counts as contact with the

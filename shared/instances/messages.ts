@@ -1,7 +1,10 @@
 /** Messages between the process that starts instances and the process of each instance, on their IPC channel. */
 import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError } from "../errors.js";
 
-/** The parent's first message to an instance. `count` is the total number of instances. */
+/**
+ * The parent's first message to an instance, which is one of several child processes that run the same program. `count`
+ * is the total number of instances.
+ */
 export interface StartMessage {
   /** The instance number, starting at 1. */
   readonly instance: number;

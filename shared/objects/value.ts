@@ -326,7 +326,8 @@ export class ValueWriter {
     const bytes = this.#bytes;
     let at = this.#length;
     let rest = value;
-    // `&` takes the lowest bits of any safe integer, and costs far less than the remainder of a floating-point division.
+    // This first loop handles values beyond 31 bits. `&` works for them too: it takes the lowest bits of any safe
+    // integer, and costs far less than the remainder of a floating-point division.
     for (; rest > 0x7fff_ffff; rest = Math.floor(rest / 0x80)) bytes[at++] = (rest & 0x7f) | 0x80;
     for (; rest > 0x7f; rest >>>= 7) bytes[at++] = (rest & 0x7f) | 0x80;
     bytes[at] = rest;

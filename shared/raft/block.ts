@@ -391,10 +391,14 @@ export class EntryCursor {
 }
 
 /**
- * Returns a constructor for empty plain objects, which is the form in which state machines get their entries. The
- * caller sets all fields. Both kinds of object literal would be worse. For a literal with fields, V8 may decide to
- * allocate all objects of that literal in the old generation, which nearly doubles the memory of a busy host. An empty
- * literal has inline space for only four fields, whereas V8 learns how many fields a constructor's objects need.
+ * Returns a constructor for empty plain objects, because state machines get their entries as plain objects. The caller
+ * sets all fields.
+ *
+ * An object literal would be worse, with or without fields:
+ * - For a literal with fields, V8 may decide to allocate all objects of that literal in the old generation, which
+ *   nearly doubles the memory of a busy host.
+ * - An empty literal has inline space for only four fields, whereas V8 learns how many fields a constructor's objects
+ *   need.
  */
 function blankOf<T>(): new () => { -readonly [Field in keyof T]: T[Field] } {
   function Blank(): void {}

@@ -185,7 +185,8 @@ export class RegistryTable {
     const isAsReported = leader.replicaId === leaderReplicaId && leader.term === leaderTerm;
     const shard = isAsReported ? reported : { ...reported, leaderReplicaId: leader.replicaId, leaderTerm: leader.term };
     if (isSame(known, shard)) return;
-    // Share one string per host id instead of one per replica, which would be most of the memory of a large registry.
+    // Let all replicas on a host share one string with its id. A separate string for each replica would take most of
+    // the memory of a large registry.
     const idOf = (hostId: HostId): HostId => this.#hosts.get(hostId)?.hostId ?? hostId;
     const placed = replicas.map((replica) => ({ ...replica, hostId: idOf(replica.hostId) }));
     this.#shards.set(shardId, { ...shard, replicas: placed });

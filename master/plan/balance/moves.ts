@@ -36,9 +36,9 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHis
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
-   * The loop visits the newest operations first. These are the hosts that a drain or repair has taken replicas from,
-   * later than the operation being visited. Such a host has to be filled again, so it may also get back the shards that
-   * were once moved away from it.
+   * The hosts that a drain or repair has taken replicas from since the operation being visited. (The loop visits the
+   * newest operations first.) Such a host has to be filled again, so it may also get back the shards that were once
+   * moved away from it.
    */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
@@ -120,8 +120,8 @@ export function mayMoveForBalance(
 }
 
 /**
- * True if the non-voting member matches the same `replica:` groups of the placement rules on the new host. Always false
- * for a shard with a `cover` rule, which ties members to their hosts.
+ * True if the new host matches each `replica:` group of the placement rules that the non-voting member's current host
+ * matches. Always false for a shard with a `cover` rule, which ties members to their hosts.
  */
 function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
   const { groups, cover } = ctx.rules(spec);

@@ -115,7 +115,10 @@ function readiness(
   return { ready: "askable", state: { kind: "notStarted" } };
 }
 
-/** True if a majority of the initial members cannot start. Such a shard is never repaired automatically. */
+/**
+ * True if so many initial members cannot start that the others are no quorum. Such a shard is never repaired
+ * automatically.
+ */
 function isHopeless(shard: ShardRecord, missing: number): boolean {
   const quorum = Math.floor(shard.bootstrap.length / 2) + 1;
   return shard.confirmed === undefined && shard.bootstrap.length - missing < quorum;

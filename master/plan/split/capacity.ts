@@ -31,8 +31,9 @@ const UNEVEN_FACTOR = 2;
  */
 const MIRROR_FACTOR = 2;
 /**
- * The fraction of the free heap that stored answers may use after the split, which copies them to both children. This
- * fraction is half of the host's budget for stored answers. Above that budget, the host's shards refuse commands.
+ * The fraction of the free heap that stored answers may use after the split, which copies them to both children. It is
+ * half of the fraction that the host budgets for stored answers. This leaves a margin, because above that budget the
+ * host's shards refuse commands.
  */
 const COPIED_SHARE = 1 / 8;
 

@@ -223,8 +223,8 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
 }
 
 /**
- * Chooses the hosts that first lead the two children. The parent's leader gets the first child, and the other voter
- * that leads the fewest shards gets the second.
+ * Chooses the hosts that first lead the two children. The host of the parent's leader gets the first child. Among the
+ * other voters' hosts, the one that leads the fewest shards gets the second.
  */
 function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.current.has);

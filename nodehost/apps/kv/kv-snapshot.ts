@@ -36,8 +36,8 @@ export interface KvSnapshotView {
   readonly count: number;
   readonly hash: string;
   /**
-   * Yields each pair once. A step without a pair yields undefined, so that the caller can limit its work by counting
-   * steps.
+   * Yields each pair once. It also yields undefined for a step that finds no pair, such as a skipped key, so that the
+   * caller can limit its work by counting steps.
    */
   pairs(): Iterable<{ readonly key: string; readonly value: string } | undefined>;
 }

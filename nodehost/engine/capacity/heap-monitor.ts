@@ -185,8 +185,9 @@ export class HeapMonitor {
   // Writes.
 
   /**
-   * Returns the host of a member with data whose heap or memory is full, if there is one. Always undefined for a state
-   * machine that does not report its memory use, because Drumline cannot tell whether its commands add data.
+   * Returns a host that has a copy of the shard's data, and whose heap or memory is full; undefined if there is none.
+   * Always undefined for a state machine that does not report its memory use, because Drumline cannot tell whether its
+   * commands add data.
    */
   fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
@@ -462,7 +463,8 @@ export class HeapMonitor {
     const free = (share: number): number => share * this.limitBytes - liveBytes;
     let bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
     const boundOf = (cache: DecodedCache): number => Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
-    // The share that a cache cannot use because of its own limit goes to the caches with higher limits.
+    // Divide `bytes` evenly among the caches. They are visited in the order of their own limits, so that the share that
+    // a cache cannot use goes to the caches with higher limits.
     for (const [at, cache] of [...this.#caches].sort((a, b) => boundOf(a) - boundOf(b)).entries()) {
       cache.bytesMax = Math.min(boundOf(cache), bytes / (this.#caches.size - at));
       bytes -= cache.bytesMax;

@@ -19,7 +19,9 @@ export class RequestSequenceStore {
     if (next > 1) this.#next.set(nameOf(key), next);
   }
 
-  /** The data of the replica was removed, so it never starts again. */
+  /**
+   * Call this when the replica's data was removed. The replica never starts again, so its number is not needed anymore.
+   */
   forget(key: ReplicaKey): void {
     this.#next.delete(nameOf(key));
   }

@@ -41,8 +41,9 @@ export function exportedTime(task: Task): number {
 }
 
 /**
- * Encodes a timer. The timer's type version and id seed are included only if `owner`, its object, is given. They are
- * optional because clients of version 0.3 would write them into export files, and then refuse those files.
+ * Encodes a timer. The timer's provenance (the version of its object's type, and the seed for ids) is included only if
+ * `owner`, the timer's object, is given. These fields are optional because clients of version 0.3 would write them into
+ * export files, and then refuse those files.
  */
 export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };

@@ -56,8 +56,8 @@ export function unknownMemberError(
 }
 
 /**
- * Describes the end of a collection for `follow`: whether its object exists, the log index of its first change, and its
- * last integer key.
+ * Describes the end of a collection for `follow`: whether its object exists, the log index of the collection's first
+ * change (`born`), and the collection's last integer key.
  */
 export function collectionTailOf(machine: ShardMachine, { type, key, collection }: FollowedCollection): CollectionTail {
   const stored = machine.find(type, key);
@@ -87,9 +87,11 @@ function rowReader(
 }
 
 /**
- * Returns the key that precedes the last `count` rows with integer keys, which are the rows that `follow` delivers.
- * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So a collection with more of
- * them at its end yields fewer than `count` rows.
+ * Returns the key that precedes the last `count` rows with integer keys. Only rows with integer keys count, because
+ * `follow` delivers only those.
+ *
+ * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So a collection with more
+ * fractional keys at its end yields fewer than `count` rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -139,8 +141,8 @@ export function readFollowPage(
 export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
 
 /**
- * Returns up to `limit` keys after `after`. If `next` is set, objects were omitted, and the caller must fill the page
- * with the keys after `next`.
+ * Returns up to `limit` keys after `after`, without those that `isLeftOut` filters out. `next` is set if the scan ended
+ * before the page was full. The caller must then fill the page with the keys after `next`.
  */
 export function keyPage(
   machine: ShardMachine,
@@ -161,8 +163,8 @@ interface PageSource {
 }
 
 /**
- * Returns one page of `find`. If all scanned objects were omitted, it returns a follow-up request instead, because
- * clients treat an empty page as the last one.
+ * Returns one page of `find`. If `isLeftOut` has filtered out all scanned objects, it returns a request that continues
+ * the scan instead, because clients treat an empty page as the last one.
  */
 export function readFindPage(
   machine: ShardMachine,

@@ -182,7 +182,8 @@ export class EffectRunner {
     const attempt = this.#attempts.get(id);
     if (attempt !== undefined) this.#check(attempt);
     this.#heardMs.delete(id);
-    // A result may just have been processed. If too many results had piled up, waiting effects can start now.
+    // The task that is gone may have been the result of an effect. If effects were held back because too many results
+    // had piled up, they can start now.
     if (this.#queue?.isWaiting === true) this.job.wake();
   }
 
@@ -328,8 +329,8 @@ export class EffectRunner {
 
   #abandonAll(): void {
     for (const attempt of [...this.#holding]) {
-      // If this host is stopping, requeue the attempt. The other hosts may have been stopped together with this one,
-      // which would explain the lost contact.
+      // This replica has lost contact with its shard. If this host is stopping, requeue the attempt instead of dropping
+      // it: the other hosts may have been stopped together with this one, which would explain the lost contact.
       if (this.#host.isFinishing) this.#stop(attempt);
       else this.#drop(attempt, LOST_CONTACT);
     }
@@ -417,9 +418,9 @@ export class EffectRunner {
       // Skip this replica's own attempts while it stops. The claim of such an attempt may be applied before the report
       // that requeues it, so it can appear here although it is already dealt with.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
-      // The masters remove a dead host's replica only long after its lease has ended, when its attempts have already
-      // failed. So if the replica that runs this attempt is removed, it was moved on purpose, and the attempt is
-      // requeued.
+      // If the replica that runs this attempt is removed, it was moved on purpose, so the attempt is requeued instead
+      // of failed. The removal cannot be due to a dead host: the masters remove a dead host's replica only long after
+      // its lease has ended, when its attempts have already failed.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
       if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? INHERITED_EXTRA_MS : 0)))
@@ -435,8 +436,8 @@ export class EffectRunner {
   #stop(attempt: Attempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
-    // Without the feature "requeues", `#stopped` reports a failure. Skip that if the attempt has not begun: its claim
-    // may not be in the log, so another replica may have got this attempt.
+    // Below the feature level that has "requeues", `#stopped` can only report a failure. Do not report that for an
+    // attempt that has not begun: its claim may not be in the log, so another replica may have got this attempt.
     if (hasBegun || shardSupports(level, "requeues"))
       this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
@@ -473,8 +474,8 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     if (this.#attempts.has(task.id)) return;
     const { runner } = task;
-    // If the claim names this replica, which does not know the attempt, the attempt died with an earlier process. Treat
-    // its lease as expired.
+    // The attempt is claimed, but this process does not know it. If the claim names this replica, the attempt died with
+    // an earlier process, so treat its lease as expired.
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
@@ -626,7 +627,8 @@ export class EffectRunner {
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
-    // A refusal that `failed` handles is an answer, not an error.
+    // Report the attempt as failed if its outcome is unknown, or if it was refused and has no `failed` handler. A
+    // refusal that `failed` handles is an answer, not an error.
     if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted))
       reportFailedAttempt(failures, failed, true);
     if (completion.kind === CompletionKind.Unknown)

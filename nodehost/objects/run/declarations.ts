@@ -23,7 +23,7 @@ export function declarationOf({ version, indexes = {} }: ObjectDefinition, level
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
 }
 
-/** Returns a checksum of the source code of each index function, ignoring white space. No checksum is 0. */
+/** Returns a checksum of the source code of each index function, ignoring white space. A checksum is never 0. */
 export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
   const texts = new Map(Object.entries(indexes).map(([name, index]) => [name, String(partsOfIndex(index).value)]));
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);

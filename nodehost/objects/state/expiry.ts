@@ -30,12 +30,16 @@ interface Expiries {
 /** The timer that removes an object. It has an `id` once it has fired and become a task. */
 export type Expiry = Timer & { readonly id?: number };
 
+/** Returns the timer that will remove the object with this incarnation, or undefined if the object has no expiry. */
 export function expiryOf({ data, tasks }: Expiries, incarnation: number): Expiry | undefined {
   const task = tasks.timerOf(incarnation, EXPIRY_LABEL);
   return task?.kind === TaskKind.Expiry ? task : data.timers.get(incarnation, EXPIRY_LABEL);
 }
 
-/** False if no object can have expired. It allocates nothing while no timer is due. */
+/**
+ * A quick check before looking up an expiry: false means that no timer is due, so no object can have expired. It
+ * allocates nothing while no timer is due.
+ */
 export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
   return tasks.timers > 0 || data.timers.hasHeld || data.timers.hasDue(now);
 }

@@ -38,6 +38,7 @@ export function shardStateOf(shard: Pick<SnapshotHead, "received" | "split">): S
   return phase === SplitPhase.Retired ? "retired" : "frozen";
 }
 
+/** True if the shard was restored from a backup, and no operator has resumed it yet. */
 export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean {
   return received.get(PAUSE_SENDER) === PauseState.Paused;
 }

@@ -20,7 +20,7 @@ import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-
 import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
 import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
-/** The stored kind of a change that cancels effects. It follows the numbers of `TaskKind`. */
+/** The stored kind of a change that cancels effects. It is the next free number after those of `TaskKind`. */
 const CANCEL_EFFECTS = 8;
 
 /** A timer that is set or canceled, an effect that is started, or the effects of one name that are canceled. */
@@ -96,7 +96,8 @@ export function readTaskChange(r: ValueReader): TaskChange {
   if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
     throw new MalformedError(`invalid change of a task: kind ${kind}, time ${time}`);
   }
-  // A stored kind of Effect always starts an effect, even with time 0. Cancellations are stored as CANCEL_EFFECTS.
+  // For a timer, the stored time 0 means a cancellation. But a stored kind of Effect always starts an effect, even with
+  // time 0, because the cancellation of effects is stored as CANCEL_EFFECTS.
   const dueMs = time > 0 ? time - 1 : stored === TaskKind.Effect ? 0 : null;
   return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }

@@ -73,12 +73,15 @@ interface Alarm extends Work {
 
 interface Extended<Of> extends Work {
   readonly kind: Of;
-  /** The incarnation (stored-object.ts) of the object that owns the task. In an ask it is that of the asker. */
+  /**
+   * The incarnation (stored-object.ts) of the object that owns the task. An ask (a message that expects a reply) has
+   * the incarnation of its sender.
+   */
   readonly incarnation: number;
   readonly label: string;
 }
 
-/** A message whose sender wants the answer. The label names the sender's command that receives the reply. */
+/** A message whose sender expects a reply. `label` is the name of the sender's command that will receive the reply. */
 export interface Ask extends Extended<Kind["Ask"]> {
   /** The object that sent the ask. Its `version` becomes the version in the reply's provenance. */
   readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
@@ -244,8 +247,8 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
     case TaskKind.Result:
       return { kind, type, key, name, args, provenance, incarnation, label, completion: readCompletion(r) };
     case TaskKind.Effect: {
-      // An effect is stored only in snapshots, where these fields end the frame. So `isAtEnd` detects the optional
-      // field.
+      // `uncounted` is optional. An effect is stored only in snapshots, where these fields are the last ones of their
+      // frame. So `isAtEnd` tells whether `uncounted` is present.
       const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
       return { kind, type, key, name, args, provenance, incarnation, label, attempts, runner, uncounted };
     }

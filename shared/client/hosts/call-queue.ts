@@ -299,8 +299,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * True if the main lane may send a call although its shard is above its share of the window. After the window has
-   * shrunk, a hot object's unanswered calls can keep their shard above its share for seconds. The shard's other objects
-   * get every second slot that becomes free in that time.
+   * shrunk, a hot object's unanswered calls can keep their shard above its share for seconds. So that the shard's other
+   * objects are not blocked in that time, they get every second slot that becomes free.
    */
   #mayPass({ main, hot, freedExcess, smallBytes }: Shard<Call>): boolean {
     return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_WINDOW_BYTES;

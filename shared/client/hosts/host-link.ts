@@ -35,7 +35,7 @@ import {
 import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
 
 /**
- * Commands and queries above this size are sent as separate gRPC calls, because they would delay the calls behind them
+ * Proposals and reads above this size are sent as separate gRPC calls, because they would delay the calls behind them
  * in the call stream. Calls to objects have no separate gRPC method, so they use the stream at any size.
  */
 const STREAMED_BYTES_MAX = 256 * 1024;
@@ -74,7 +74,8 @@ export class HostLink {
     limit: CallLimit,
     convert: (answer: AnswerSent) => T,
   ): Promise<T> {
-    // The wire format would silently alter an invalid id, and the call would reach another shard.
+    // Check the id here, because the wire format would silently alter an invalid one, and the call would reach another
+    // shard.
     checkUint("shardId", shardId);
     const bytes = callPayloadBytes(question);
     const objectCall = question.objectCall ?? question.forward?.objectCall;

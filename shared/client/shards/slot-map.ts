@@ -69,7 +69,10 @@ export class SlotMap {
     return this.#wanted;
   }
 
-  /** False while keyspaces may be missing, because no host has had the whole registry from the masters. */
+  /**
+   * False while keyspaces may be missing from this map, because no host has yet received the whole registry from the
+   * masters.
+   */
   get isComplete(): boolean {
     return this.#isComplete;
   }

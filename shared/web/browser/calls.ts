@@ -67,7 +67,8 @@ export class Calls {
   #answers = 0;
   /**
    * How many small calls may still overtake the waiting large calls. For the rate limit, a large call counts as several
-   * messages. After each large call, as many small calls may overtake as it has cost in extra messages.
+   * messages. After each large call, as many small calls may overtake as it has cost in extra messages. For example, a
+   * call that counts as four messages lets three small calls pass before the next large one.
    */
   #passes = 0;
 
@@ -80,7 +81,8 @@ export class Calls {
     const object = `${invocation.type} ${invocation.key}`;
     const backlog = this.#backlogs.get(object) ?? new Backlog<Call>(object);
     if (backlog.rejectsNew(timeoutMs, performance.now())) {
-      // Reject from a timer, so that a caller that retries immediately cannot keep the replies from being read.
+      // Reject from a timer instead of immediately. Otherwise a caller that retries immediately would never yield to
+      // the event loop, and the replies could not be read.
       return new Promise((_resolve, reject) =>
         setTimeout(() => reject(new OpError("DL_ERR_SYSTEM_BUSY", OVERLOADED)), 0),
       );

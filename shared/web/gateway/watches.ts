@@ -3,9 +3,11 @@
  * Different callers never share an upstream, because a query sees `caller`. A browser that is slow skips answers.
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So whenever a browser
- * joins a shared upstream, the upstream is reopened for all its readers. It is also reopened whenever a login is
- * checked again, because hosts call `authorize` again only if it uses the state, and a permission may depend on
- * something else.
+ * joins a shared upstream, the upstream is reopened for all its readers.
+ *
+ * The upstream is also reopened whenever a login is checked again, which makes the hosts call `authorize`. During an
+ * open watch they call `authorize` again only if it uses the object's state, but a permission may depend on something
+ * else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";
