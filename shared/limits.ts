@@ -273,7 +273,8 @@ export const LIMITS = {
   /** If one update of a state machine takes longer, the host logs a warning. */
   slowMachineMs: 10_000,
   /**
-   * A state machine in a worker thread returns the results so far after this much time, and then gets the next entries.
+   * A state machine in a worker thread applies entries for this long before it returns the results so far. It then gets
+   * the next entries.
    */
   workerAnswerMs: 10,
   /** Unanswered lookups of one state machine in a worker thread. */
@@ -283,8 +284,9 @@ export const LIMITS = {
   /** Larger NATS messages are split. */
   busPayloadBytesMax: 900 * 1024,
   /**
-   * A host records on disk the latest log sequence number that each peer has acknowledged. The record may be out of
-   * date by up to this time.
+   * A host records on disk, for each peer, the latest sequence number of the peer's log that the peer has acknowledged.
+   * This detects a peer whose data directory was restored from an older copy. The record may be out of date by up to
+   * this time.
    */
   peerSequenceLagMs: 1_000,
   /** Interval at which a writing host tells the hosts of all other members how far its log is durable. */

@@ -469,9 +469,9 @@ export class FailureDetector {
 
   #liveness(host: TrackedHost): Liveness {
     const liveness = host.liveness(this.#clock.nowMs, () => this.#unreachableForPeers(host));
-    // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down. The masters also
-    // wait when many hosts keep crashing for a common cause (failing.ts), but that needs no such exception. Those hosts
-    // keep coming back, so a host that stays silent for `downMs` is dead.
+    // While the masters wait for a failed zone to return (zones.ts), its hosts do not count as down.
+    // The masters also wait when many hosts keep crashing for a common cause (failing.ts), but such hosts can still
+    // count as down. They keep coming back, so one that stays silent for `downMs` is really dead.
     return liveness === "down" && this.#isZoneHeld(host) ? "disconnected" : liveness;
   }
 

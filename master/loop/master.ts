@@ -80,9 +80,9 @@ export interface MasterOptions {
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
   /**
-   * The operator confirms that the initial masters that do not answer have never run, so that a majority can start
-   * without them. If they did run, they and the hosts remember it, and `BootstrapGuard` keeps the new masters from
-   * acting.
+   * If true, the operator confirms that the unresponsive initial masters have never run, so that a majority can start
+   * without them. If the operator is wrong, those masters and the hosts remember the earlier run, and `BootstrapGuard`
+   * keeps the new masters from acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
@@ -300,7 +300,7 @@ export class Master {
     return this.backups.beginInDirectory(backupOptions);
   }
 
-  /** Balancing is allowed until this wall-clock time. Without a call it is always allowed. */
+  /** Allows balancing only until this wall-clock time. If this method is never called, balancing is always allowed. */
   setBalanceWindow(untilMs: number): void {
     this.loop.setBalanceWindow(untilMs);
   }

@@ -313,8 +313,8 @@ function findEviction(
  * its leader had committed, and no snapshot will get it there soon enough. Its host is then marked as unhealthy. A
  * member that an operation is adding is judged in repair/bad-target.ts instead.
  *
- * The result stays true while the shard has an operation. Otherwise a member that catches up for a moment would cancel
- * its own replacement, and the next replacement would begin from the start.
+ * Once the result is true, it stays true while the shard has an operation. Otherwise a member that catches up for a
+ * moment would cancel its own replacement, and the next replacement would begin from the start.
  */
 function trackLag(
   { ctx, shard }: MemberFactsInput,

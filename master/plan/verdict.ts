@@ -48,7 +48,8 @@ export interface ShardVerdict {
    */
   readonly refusal: string;
   /**
-   * A label, such as `zone`, for which more voters have the same value than necessary. Empty if they are well spread.
+   * A label, such as `zone`, over which the voters are badly spread: more of them share one value of it than is
+   * necessary. Empty if they are well spread.
    */
   readonly crowdedLabel: string;
 }
@@ -253,8 +254,9 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     if (replicaFromApiProbe(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
-    // An overdue report together with a missing leader is evidence that the member has failed. It is no such evidence
-    // if this master's own connection was interrupted (liveness "unknown").
+    // Count a member whose report is overdue only if the shard has a leader: an overdue report together with a missing
+    // leader is evidence that the member has failed. The exception is liveness "unknown". This master's own connection
+    // was then interrupted, so the overdue report is no such evidence.
     const host = ctx.host(member.hostId);
     return host?.unheard === true && (isLed || host.liveness === "unknown");
   });

@@ -83,7 +83,7 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
     // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
     await handle.appendFile(`${process.pid}\n`);
   } catch (error) {
-    // The lock works without the process id, and a host must be able to start on a full disk.
+    // Ignore a full disk: the lock works without the process id, and a host must be able to start on a full disk.
     if (!isDiskFull(error)) {
       await handle.close();
       throw error;

@@ -46,7 +46,7 @@ export class CheckProcess {
       const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstErrorLine(this.#stderr));
       this.#onExit({ verdict: verdictOfChildExit(this.#stdout, { signal, code }), ended });
     });
-    // A process that could not be created for lack of descriptors has no pipes.
+    // The pipes may be missing: a process that could not be created for lack of file descriptors has none.
     child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onOutput(text));
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-OUTPUT_LENGTH_MAX);

@@ -25,6 +25,9 @@ interface Failure {
   why: string;
 }
 
+/**
+ * Keeps connections to a few other hosts, even if they share no shard with this one, and reports which of them respond.
+ */
 export class PeerConnectivityCheck {
   readonly #options: PeerConnectivityOptions;
   readonly #known = new Set<HostId>();

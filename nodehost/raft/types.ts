@@ -415,8 +415,8 @@ export interface RaftCore {
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */
   receive(message: Message, nowMs: TimeMs): void;
   /**
-   * The leader appends `body`, a follower forwards it to the leader; otherwise `Output.dropped` reports it. The caller
-   * must not use `body` afterwards.
+   * Proposes the entries in `body`. A leader appends them, and a follower forwards them to its leader. If neither
+   * happens, `Output.dropped` reports them. The caller must not use `body` afterwards.
    */
   propose(body: BlockBody, nowMs: TimeMs): void;
   /**
@@ -461,8 +461,8 @@ export interface RaftCore {
    */
   promote(replicaId: ReplicaId, policy: PromotionPolicy, nowMs: TimeMs): PromotionRefusal | undefined;
   /**
-   * Quiesces the shard of a leader that has been idle for long enough, if its state allows that. Returns true on
-   * success. See quiesce.ts for `hostOf`.
+   * Quiesces the shard, which stops its heartbeats and election timers. This requires a leader that has been idle for
+   * long enough, and whose state allows it. Returns true on success. See quiesce.ts for `hostOf`.
    */
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean;
   /** Ends quiescence, even if other members may still be quiesced. Does nothing to a replica that is not quiesced. */

@@ -135,7 +135,8 @@ export class ApplyQueue {
       return undefined;
     }
     try {
-      // The checksum covers the stored bytes; expanding a compressed block checks its content.
+      // The checksum covers only the bytes as they are stored. The content of a compressed block is checked when it is
+      // expanded, which can therefore still fail.
       return decompressedEntryCursor(block);
     } catch (error) {
       this.#damage = { index: block.first, message: `block cannot be expanded: ${errorText(error)}` };

@@ -35,7 +35,10 @@ export class Damage {
     return new OpError("DL_ERR_SHARD_NOT_READY", `the data of this replica is damaged: ${this.what}`);
   }
 
-  /** The error for a caller whose read has found damaged data. */
+  /**
+   * Returns the error for a caller whose read has found damaged data. That is the original `error` if no other voter is
+   * healthy, and otherwise a refusal, which sends the caller to another replica.
+   */
   errorFor(error: OpError): OpError {
     return this.verdict === "servesOn" ? error : this.refusal();
   }

@@ -510,8 +510,8 @@ export class ValueWriter {
   }
 
   /**
-   * Builds the error. It checks for a cycle first, because encoding a cycle fails as "too deep" or "too large", which
-   * would hide the real cause.
+   * Builds the error for a part that cannot be encoded. It checks for a cycle first, because encoding a cycle fails as
+   * "too deep" or "too large", which would hide the real cause.
    */
   #refusal(reason: string, key?: string | symbol): OpError {
     const path = this.#path.slice(1, this.#depth + 1);

@@ -96,7 +96,7 @@ export function readHostFacts(r: ByteReader): HostFacts {
   const apiAddress = r.text();
   const region = r.text();
   const pairs = readList(r, (from) => [from.text(), from.text()] as const);
-  // Object.fromEntries, because assigning a key such as "__proto__" would not create a label.
+  // Use Object.fromEntries, because assigning a key such as "__proto__" would not create a label.
   const labels: Readonly<Record<string, string>> = Object.fromEntries(pairs);
   const apps = readList(r, readText);
   const incarnation = { counter: r.u64(), nonce: r.text() };

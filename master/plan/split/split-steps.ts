@@ -92,8 +92,8 @@ export function continueSplit(
   ) {
     return outcome;
   }
-  // The split is taking too long to finish. End its operation, which would keep the parent from being repaired. The
-  // remaining requests are still repeated without an operation.
+  // The split is taking too long to finish. End its operation, because an open operation keeps the parent from being
+  // repaired. The remaining requests are still repeated without an operation.
   const ended = buildFinishAction(
     ctx,
     operation,

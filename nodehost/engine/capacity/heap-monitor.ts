@@ -38,8 +38,8 @@ const POLL_MS = 100;
  */
 const PAUSE_MS_PER_MIB = 5;
 /**
- * While the heap is full and no change is known, a garbage collection is requested only after this many times the
- * minimum pause (`PAUSE_MS_PER_MIB`).
+ * While the heap is full and nothing suggests that this has changed, garbage collections are requested less often: the
+ * time between them is this many times the minimum (`PAUSE_MS_PER_MIB`).
  */
 const IDLE_PAUSES = 20;
 const TELL_MS = 1_000;
@@ -359,7 +359,8 @@ export class HeapMonitor {
     this.#checkMemory();
     const isFull = this.#isFull.heap;
     const isNear = isFull || this.#pageBytes() >= HEAP_SHARES.full * this.limitBytes;
-    // Summing up thousands of replicas is too expensive for an idle host.
+    // Return early on an idle host, because summing up the heap use of thousands of replicas (`#sum`) is too expensive
+    // to do at every poll.
     if (!isNear && !hasWritten && this.#writeBytesMax > 0 && !this.#isSpokenFor) return;
     const data = this.#sum();
     const liveBytes = this.#estimate(data);

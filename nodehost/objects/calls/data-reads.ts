@@ -228,8 +228,8 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
 function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
-  // Ignore a stored index whose code no replica has. Right after a restart with other code, the runner has not dropped
-  // its old values yet.
+  // Ignore a stored index whose code no replica has. Such an index exists right after a restart with other code, until
+  // the runner has dropped its old values.
   const isStale =
     stored !== undefined && shardSupports(machine.level, "indexVersions") && !isIndexInUse(machine, type, stored);
   const index = isStale ? undefined : stored;

@@ -205,8 +205,9 @@ export class EffectRunner {
   }
 
   /**
-   * Must be called when a split has frozen, thawed or retired the shard, or when it was resumed after a restore. No
-   * replica could renew its claims on effects before that, so all leases start again.
+   * Must be called when a split has frozen, thawed or retired the shard, or when it was resumed after a restore. While
+   * a shard is frozen or paused, no replica can renew its claims on effects. So all leases start again here, instead of
+   * counting as expired.
    */
   onShardState(): void {
     this.#resign();
@@ -268,7 +269,8 @@ export class EffectRunner {
     const items = await unsent.of(shardId);
     if (items.length > 0) {
       await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
-      // A shard that was restored from a backup may have given the id of the task to another effect.
+      // Compare the effect's id (`label`) too, because a shard that was restored from a backup may have given the
+      // task's id to another effect.
       const reports = items
         .filter(([, , id, , label]) => this.#isForwarding || this.#stored(id)?.label === label)
         .map(([, requeuedBy, id, attempt]) => ({ id, attempt, requeuedBy }));
@@ -402,7 +404,10 @@ export class EffectRunner {
     return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
   }
 
-  /** True if the lease that began at this time has ended. */
+  /**
+   * True if the lease that began at `heardMs` has ended. A lease is the time for which an attempt counts as running
+   * after its replica's last heartbeat.
+   */
   #isSilent(heardMs: number): boolean {
     const { env } = this.#replica;
     const extraMs = this.#host.lease.extraMs(env.now());
@@ -567,7 +572,10 @@ export class EffectRunner {
     return stored?.attempts === number && stored.runner === this.#replica.machine.replicaId;
   }
 
-  /** Abandons the attempt. This may be called while an entry is being applied, so the signal's listeners run later. */
+  /**
+   * Abandons the attempt. This may be called while an entry is being applied. So the attempt's signal is aborted in a
+   * microtask, because aborting runs the application's listeners.
+   */
   #drop(attempt: Attempt, reason: string): void {
     this.#attempts.delete(attempt.task.id);
     if (attempt.state === "running") queueMicrotask(() => attempt.abort(reason));

@@ -27,8 +27,8 @@ export type ShardState = "open" | "paused" | "frozen" | "retired";
 const PAUSE_SENDER = MASTER_SHARD;
 const PauseState = { Running: 0, Paused: 1 } as const;
 /**
- * A shard that was restored from a backup is paused until an operator resumes it. This key and value, in its map of
- * received message numbers, mark that pause.
+ * A shard that was restored from a backup is paused until an operator resumes it. The pause is stored as this key and
+ * value in the shard's `received` map, which otherwise has the last message number from each sending shard.
  */
 export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 

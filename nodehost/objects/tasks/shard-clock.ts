@@ -22,8 +22,8 @@ const COMMIT_MS = 1_000;
 /** Interval at which the runner of an idle shard checks whether the hosts' time has gone back. */
 const POLL_MS = 5_000;
 /**
- * An idle shard with `bytes` of stored answers commits its time every `ms`. Stored answers expire only when an entry
- * advances the time, and a split may be waiting for their memory to be freed.
+ * An idle shard with more than `bytes` of stored answers commits its time every `ms`, so that these answers expire.
+ * They expire only when an entry advances the time, and a split may be waiting for their memory to be freed.
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
 /** A shard whose time is further ahead of the hosts than this logs a warning, and shows it in its status. */

@@ -205,7 +205,8 @@ export class CallQueue<Call extends QueuedCall> {
       if (hasWaiting(shard) && this.#isWindowFull) return;
       const lane = this.#nextLaneOf(shard);
       const call = lane?.first;
-      // A large command blocks the queue until it fits. Otherwise smaller commands would pass it forever.
+      // A call that does not fit into the window blocks the whole queue until it fits. Otherwise smaller calls would
+      // pass a large one forever.
       if (call !== undefined && !this.#fits(call)) return;
       this.#turns.shift();
       if (lane !== undefined && call !== undefined) {
@@ -289,8 +290,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * True if the shard is within its limits, so that it may send the call. All shards with waiting calls get equal
-   * shares of the window. With a fixed limit of half the window, two busy shards could fill the window, and would take
-   * every slot that a third shard frees.
+   * shares of the window, and no share is larger than half. A fixed limit of half the window would not be enough: two
+   * busy shards could fill the window, and would take every slot that a third shard frees.
    */
   #maySend({ open, smallBytes, largeBytes }: Shard<Call>, call: Call): boolean {
     const hasSlot = open * Math.max(2, this.#turns.length) < this.#window.calls;

@@ -95,8 +95,8 @@ export class HostLink {
   }
 
   /**
-   * Returns a promise that rejects if a new call would be rejected for overload; see `CallStream.rejection`. A call to
-   * a silent host is not rejected here, because its caller tries another host.
+   * If a new call would be rejected for overload, returns a promise that rejects (see `CallStream.rejection`).
+   * Otherwise returns undefined. A call to a silent host is not rejected here, because its caller tries another host.
    */
   rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     return this.connection.liveness.isSilent() ? undefined : this.#stream?.rejection(shardId, timeoutMs);

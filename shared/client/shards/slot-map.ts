@@ -100,8 +100,8 @@ export class SlotMap {
   }
 
   /**
-   * Returns the shard that has the key now. The key is looked up under the name of the keyspace to which `shardId`
-   * belongs, or used to belong.
+   * Returns the shard that now has the key, which may differ from `shardId` after a split. The key is looked up under
+   * the name of the keyspace to which `shardId` belongs, or used to belong.
    */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
@@ -298,8 +298,9 @@ export class SlotMap {
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
     if (own === undefined) this.#owners.delete(shardId);
-    // Record the former range of a split shard, too. A host that has started since the split may still have a replica
-    // of the parent, and needs this range to find the child shards.
+    // Record the former range of a shard that was split, too. A host that has started since the split never saw that
+    // shard own its slots. But it may still have a replica of that shard, and needs this range to find the child
+    // shards.
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;

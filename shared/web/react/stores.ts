@@ -248,7 +248,8 @@ class Store {
       const pauseMs = jittered(backoffMs(RETRY_MS, RETRY_MAX_MS, this.#failures++));
       this.#pause = setTimeout(() => this.#queueRetry(), pauseMs);
     }
-    // A retry that fails in the same way causes no render, and does not run the effects that depend on `error`.
+    // Keep the old error if a retry has failed in the same way. That avoids a render, and a run of the React effects
+    // that depend on `error`.
     if (this.#error !== undefined && textOf(error) === textOf(this.#error)) return;
     this.#error = error;
     this.#publish();
