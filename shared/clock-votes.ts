@@ -20,8 +20,8 @@ export interface ClockVote {
 export interface ClockRange {
   readonly machines: number;
   /**
-   * The latest time that a majority of the machines have reached. It is -Infinity unless the offsets of a majority are
-   * known.
+   * The lower end of the range: the latest time that a majority of the machines have reached, as an offset like
+   * `offsetMs`. It is -Infinity unless the offsets of a majority are known.
    */
   readonly fromMs: number;
   /** The upper end of the range. It equals `fromMs` if all machines have reported, and can be Infinity otherwise. */

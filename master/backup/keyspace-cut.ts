@@ -81,8 +81,9 @@ export async function pinConsistentCut<P extends Pin>(
   const hold = (shardId: ShardId, attempt: number) => port.hold(shardId, { id, forMs: holdMs }, attempt);
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
-  // A shard without objects rejects `hold` with DL_ERR_INVALID_OPERATION. If the keyspace's app has no objects, there
-  // are no messages to block, so a shard that did not answer is no failure.
+  // A shard without objects rejects `hold` with DL_ERR_INVALID_OPERATION. If some shard did so and none accepted the
+  // hold, the keyspace's app has no objects. Then there are no messages to block, so a shard that did not answer is no
+  // failure.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];

@@ -9,7 +9,7 @@ const PERIOD_REPORTS = 60;
 
 /** The measured round-trip time of the link between two hosts, and the state of the current measurement period. */
 export interface RoundTrip {
-  /** The shortest round trip since the last complete period began; 0 during the first period. */
+  /** The shortest round trip in the last complete period and in the current one; 0 during the first period. */
   readonly roundTripMicros: number;
   /** The number of measurements in the current period, and the shortest of them. */
   readonly reports: number;

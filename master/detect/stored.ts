@@ -1,6 +1,7 @@
 /**
- * The ids of the replicas whose data a host stores, by shard, whether or not they run. There is nearly always one per
- * shard. It is stored as a plain number instead of an array, because a master may keep a million of them.
+ * The ids of the replicas whose data a host stores, by shard, whether or not they run. A shard nearly always has only
+ * one such replica on a host. A single id is stored as a plain number instead of an array, because a master may keep a
+ * million of them.
  */
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 

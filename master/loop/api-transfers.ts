@@ -12,6 +12,7 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { Plan, PlanView } from "../plan/index.js";
 
+/** A request that the replica `replicaId` become the leader of its shard. */
 export interface LeaderTransfer {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

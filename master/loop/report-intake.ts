@@ -19,8 +19,8 @@ export interface ReportCounts {
 }
 
 /**
- * Tracks the phase in which a new leader of a large deployment reads its hosts' first reports, and plans nothing for
- * shards.
+ * Tracks the phase in which a newly elected master of a large deployment reads its hosts' first reports. During that
+ * phase, the master plans nothing for shards.
  */
 export class InitialReportPhase {
   #reported: number | undefined;
@@ -50,8 +50,8 @@ export class InitialReportPhase {
     const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");
     const arrives = deltaOnlyHosts > 0 && detector.effectiveMs - this.#grewMs < config.timing.suspectMs;
     const isReading = db.shards.size > FEW_SHARDS && isNew && arrives;
-    // Stay in this phase for one more cycle, which registers the last hosts. The shards of an unregistered host are
-    // expensive to plan.
+    // Stay in this phase for one more cycle after the reading has ended, so that the last hosts are registered before
+    // planning begins. The shards of an unregistered host are expensive to plan.
     this.#isOn = isReading || this.#wasReading;
     this.#wasReading = isReading;
     return this.#isOn;

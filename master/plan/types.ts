@@ -257,7 +257,10 @@ export interface Plan {
    * inputs changes. Undefined: this pass checked nothing.
    */
   readonly open: readonly ShardId[] | undefined;
-  /** Shards that only wait. They are not in `open`; shard-checks.ts decides when they are checked again. */
+  /**
+   * Shards for which the planner can do nothing but wait. They are not in `open`; shard-checks.ts decides when they are
+   * checked again.
+   */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
    * `shards` is the number of existing shards, and `led` counts those that have a leader in a current report. Both are

@@ -160,7 +160,10 @@ export interface InitialMember extends Replica {
   readonly state: InitialMemberState;
 }
 
-/** What a split waits for before it can be published, which gives the parent's slots to its children. */
+/**
+ * What a split waits for before it can be published. Publishing gives the parent's slots (its share of the object keys)
+ * to its children.
+ */
 export type AwaitedSplitStep =
   | Case<"freeze" | "messages">
   | Case<"leader", { shardId: ShardId | undefined }>

@@ -88,7 +88,7 @@ export interface ObserveOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Delivery of events to the listeners since the host was opened, and the current number of observers. */
+/** Counts of the events for the listeners since the host was opened, and the current number of observers. */
 export interface EventStats {
   readonly delivered: number;
   readonly dropped: number;

@@ -9,10 +9,10 @@ import { timeoutOf } from "./options.js";
 const GIVE_UP_MS = 1_000;
 
 /**
- * Runs `work` with a signal that aborts at the caller's timeout or cancellation. The work then undoes what it has done
- * (outcome `rejected`). If it does not end within GIVE_UP_MS, for example because the disk hangs, the caller no longer
- * waits for it; it ends later without effect. No time limit without `timeoutMs`. Disk and state machine errors become
- * OpErrors.
+ * Runs `work` with a signal that aborts at the caller's timeout or cancellation. Without `timeoutMs` there is no time
+ * limit. After the abort, the work undoes what it has done (outcome `rejected`). If the work does not end within
+ * GIVE_UP_MS of the abort, for example because the disk hangs, the caller no longer waits for it; the work ends later
+ * without effect. Disk and state machine errors become OpErrors.
  */
 export async function cancellable<T>(
   env: Env,
@@ -68,8 +68,8 @@ export async function awaitWithinTimeout<T>(
 }
 
 /**
- * Limits the wait for canceled work. The promise `over` rejects with the signal's reason GIVE_UP_MS after the signal
- * has aborted, and `end` cancels that.
+ * Limits the wait for canceled work. GIVE_UP_MS after the signal has aborted, the promise `over` rejects with the
+ * signal's reason. Calling `end` prevents that rejection.
  */
 function leftBehind(env: Env, signal: AbortSignal): { readonly over: Promise<never>; readonly end: () => void } {
   let timer: TimerHandle | undefined;

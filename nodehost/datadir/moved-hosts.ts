@@ -33,7 +33,10 @@ type ProbeTransport = Pick<Transport, "beat" | "flush" | "peerAt">;
 export class HostMoveVerifier {
   readonly #env: Env;
   readonly #transport: ProbeTransport;
-  /** When each new process first tried to connect, by the nonce of its incarnation. */
+  /**
+   * When each new process first tried to connect. The key is the nonce of its incarnation: random bytes that
+   * distinguish two copies of one data directory.
+   */
   readonly #sinceMs = new Map<string, TimeMs>();
 
   constructor(env: Env, transport: ProbeTransport) {

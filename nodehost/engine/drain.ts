@@ -19,7 +19,9 @@ export interface DrainPorts {
   readonly hosts: HostRestartSource;
 }
 
-/** Result of a drain for the shards that the host led. */
+/**
+ * What happened to the shards that the host led when it was drained. This drain moves only leaderships, not replicas.
+ */
 export interface DrainResult {
   /** Number of shards that another replica leads now. */
   readonly moved: number;

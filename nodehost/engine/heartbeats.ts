@@ -12,6 +12,7 @@ import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
 import type { StallWatch } from "./stall.js";
 
+/** The parts of the engine that the fast path needs. That path handles heartbeats without waiting for a turn. */
 export interface HeartbeatFastPathPorts {
   readonly hosts: HostWatch;
   readonly stall: StallWatch;

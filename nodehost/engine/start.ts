@@ -102,8 +102,8 @@ interface Prepared {
 
 /**
  * Checks the kind of start (initial member, join or restart) against the bootstrap record on disk, or writes the record
- * if there is none. If other members must confirm a first start (see identity-check.ts), that is durably recorded
- * before the bootstrap record.
+ * if there is none. An initial member may need the other members to confirm its first start (see identity-check.ts).
+ * That need is recorded durably before the bootstrap record is written.
  */
 async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prepared> {
   const key = { shardId: spec.config.shardId, replicaId: spec.config.replicaId };

@@ -242,8 +242,8 @@ class CallStream implements BlockStream {
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
-      // Latency is measured from here. The wait in `CallStartScheduler` is left out, because a higher latency would
-      // enlarge the window (the limit on open calls).
+      // Latency is measured from here, which leaves out the wait in `CallStartScheduler`. The window (the limit on open
+      // calls) grows with the latency, so counting that wait would admit more calls just because calls are queuing.
       const sinceMs = this.#options.env.now();
       this.lastCallMs = sinceMs;
       let weight = 0;
@@ -286,7 +286,7 @@ class CallStream implements BlockStream {
     this.queue(answer, memory, 1);
   }
 
-  /** Starts the calls of a block, or refuses all of them. */
+  /** Starts the calls of a block (a batch of object calls), or refuses all of them. */
   #runBlock(call: CallGot, request: BlockSent, sinceMs: TimeMs): void {
     const { objects } = this.#options;
     const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };

@@ -98,8 +98,9 @@ export class ObjectService {
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
     demandRoleFor(request, metadata);
-    // Check the shard's app first. On a host without objects the call below fails as "not ready", and a backup must be
-    // able to distinguish that from a shard of another app.
+    // Check the shard's app first. A host that has loaded no objects fails the call below as "not ready", even if the
+    // shard runs another app. A backup must be able to distinguish a shard that is not ready from a shard of another
+    // app.
     if (operation?.checksApp) throwUnlessObjectShard(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;

@@ -21,7 +21,7 @@ export interface LiveCheckOptions {
   readonly program: URL;
   /**
    * If true, the child reads everything in one transaction, so that counts and checksums can be compared even under
-   * concurrent writes. The file cannot reuse pages meanwhile.
+   * concurrent writes. The cost is that LMDB cannot reuse the file's pages while that transaction is open.
    */
   readonly isWhole?: boolean;
   readonly signal: AbortSignal;

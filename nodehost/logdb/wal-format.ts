@@ -62,7 +62,10 @@ export interface TocEntry extends ReplicaKey {
   readonly length: number;
 }
 
-/** Returns the initial value for the header checksums of one use of a segment file. */
+/**
+ * Returns the initial value for the header checksums in a segment file. Segment files are reused, and `generation` says
+ * which use this is. Each use gets its own seed, so that headers left over from an earlier use fail their checksum.
+ */
 export function segmentSeed(crc32: Crc32, dataSetId: DataSetId, id: number, generation: number): number {
   return crc32(new TextEncoder().encode(`drumline-wal/${dataSetId}/${id}/${generation}`));
 }
@@ -96,7 +99,8 @@ export interface FrameFinishFields {
 
 /**
  * Builds one frame at a time in a reused buffer: the view that `finish` returns is valid until the next `begin`.
- * `bytes`, `view` and `at` are public, so that record writers copy each block only once.
+ * `bytes`, `view` and `at` are public, so that record writers can write straight into the buffer, and copy each block
+ * only once.
  */
 export class FrameBuilder {
   readonly #crc32: Crc32;

@@ -20,7 +20,7 @@ import {
 import type { WalReplay } from "./wal-merge.js";
 import type { Segment } from "./wal-replica.js";
 
-/** Where to continue writing, and what must be repaired first. */
+/** The result of scanning the log at recovery: where to continue writing, and what must be repaired first. */
 export interface ScanResult {
   /** Highest sequence found; 0 if there is no frame. */
   readonly lastSequence: number;

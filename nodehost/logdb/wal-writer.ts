@@ -283,7 +283,10 @@ export class WalWriter {
   }
 }
 
-/** Returns the bytes of a segment that an append may use. Only appends without entries may use RESERVE_BYTES_MAX. */
+/**
+ * Returns the bytes of a segment that an append may use. `hasBlocks` is true if the append has entries. Only appends
+ * without entries may use the reserve at the segment's end (see RESERVE_BYTES_MAX).
+ */
 function usable(length: number, hasBlocks: boolean): number {
   return length - SEAL_BYTES - (hasBlocks ? Math.min(RESERVE_BYTES_MAX, length / 16) : 0);
 }

@@ -24,10 +24,14 @@ export interface IncomingSnapshotOptions {
   readonly name: string;
 }
 
+/** Writes the stream of a received snapshot into a directory, and checks it on the way. */
 export class IncomingSnapshot {
   readonly #options: IncomingSnapshotOptions;
   #file: SnapshotFile;
-  /** The external file that is being received; undefined while the snapshot file is. */
+  /**
+   * The external file that is being received. External files follow the snapshot file in the stream, so this is
+   * undefined while the snapshot file is still being received.
+   */
   #external: ExternalFile | undefined;
   #externalCrc = 0;
   #externalsDone = 0;

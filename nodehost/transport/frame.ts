@@ -58,8 +58,8 @@ export function beginFrame(w: ByteWriter, kind: FrameKind): number {
 }
 
 /**
- * Completes the header of the frame [start, end) by filling in its length, checksum and sequence. Later frames may
- * already follow it.
+ * Completes the header of the frame at [start, end) in `w` by filling in its length, checksum and sequence. The frame
+ * need not be the last one in `w`.
  */
 export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: number, crc: Crc32): void {
   sealParts([w.view().subarray(range.start, range.end)], durableSequence, crc);

@@ -130,8 +130,8 @@ export class TcpTransport implements Transport, InboundTransport {
   }
 
   /**
-   * Flushes the messages that `mayWait` has delayed. Most of their peers have been flushed meanwhile, and have nothing
-   * left.
+   * Flushes the messages that were held back because they were sent with `mayWait`. Most of their peers have been
+   * flushed for another message meanwhile, and have nothing left to send.
    */
   #flushHeld(): void {
     for (const peer of this.#held.splice(0)) {

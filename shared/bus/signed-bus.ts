@@ -133,8 +133,9 @@ class SignedBus implements Bus {
   }
 
   /**
-   * Subscribes, and verifies each message before `handler` gets it. Renewed certificates are loaded only while the bus
-   * has a subscription, which is always the case for hosts and masters.
+   * Subscribes, and verifies each message before `handler` gets it. As a side effect, the bus watches its certificate
+   * files for as long as it has a subscription, and loads renewed certificates only then. Hosts and masters always have
+   * a subscription.
    */
   subscribe(pattern: string, handler: (message: BusMessage) => void): BusSubscription {
     const numbers = new Numbers();

@@ -1,4 +1,7 @@
-/** The interface through which the process of an instance talks to the parent process that started it. */
+/**
+ * The interface through which an instance talks to the parent process that started it. An instance is one of several
+ * processes that run the same program on one machine.
+ */
 import { OpError } from "../errors.js";
 import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
 

@@ -418,7 +418,7 @@ export interface EffectContext {
   readonly id: string;
   /** Key of the object that started the effect. */
   readonly key: string;
-  /** The version of the type that started the effect. Hosts always set it. */
+  /** The version that the object type had when the effect was started. Hosts always set it. */
   readonly from?: number;
   /**
    * Number of this attempt, from 1, counted over all hosts. It may exceed `attempts`, because attempts that a planned

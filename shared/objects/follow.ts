@@ -38,8 +38,8 @@ export type FollowedRow<Definition, Name> = Name extends keyof DefinitionsOf<Def
   : CursorRow;
 
 /**
- * Where `follow` begins, and when it ends. For the options of `follow`, `After` is `number | string`, so that it
- * accepts cursors.
+ * Where `follow` begins, and when it ends. `After` is the type of the option `after`. The `follow` methods use `number
+ * | string`, so that `after` accepts a cursor as well as a row's key.
  */
 export interface FollowOptions<After = number> {
   /** The `cursor` or the key of the last row that the reader has received. Default 0, which starts at the first row. */
@@ -92,14 +92,14 @@ export interface FollowPageRequest extends FollowedCollection {
   readonly after: number;
   readonly last?: number | undefined;
   /**
-   * The users for whom `authorize` is called instead of the caller. The request fails only if none of them is allowed.
-   * Hosts before version 0.4 ignore the field.
+   * The users for whom a web server requests this page. `authorize` is called for each of them, instead of for the
+   * caller. The request fails only if none of them is allowed. Hosts before version 0.4 ignore the field.
    */
   readonly readers?: UsersByStamp;
   /**
    * Set when a web server watches the end of a collection. The server thereby promises to send `readers` in its page
-   * requests whenever it has seen a `stamp` (see `CollectionTail`). Web servers before version 0.4 do not send
-   * `readers`.
+   * requests whenever it has seen a `stamp`, which identifies the object state on which `authorize` ran (see
+   * `CollectionTail`). Web servers before version 0.4 do not send `readers`.
    */
   readonly namesReaders?: true;
 }
@@ -164,7 +164,8 @@ export function followCollection(
       onTail?.();
       yield* rowsOf(page, position, signal);
     }
-    // Only the first value of a watch is a linearizable read. Later ones may be older than the last page.
+    // Only the first value of a watch is a linearizable read. Later values may be older than the last page that was
+    // fetched, so `adopt` must not treat them as current.
     let isFirst = true;
     for await (const { value, index } of transport.watch(tailQueryOf(followed), signal)) {
       let tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;

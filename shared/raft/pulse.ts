@@ -12,7 +12,10 @@ import type { ReplicaId, ShardId, Term } from "../types/ids.js";
  */
 export const PULSE_GROUPS = 16;
 
-/** A quiescent shard, as known to the leader's host and to the host of one member. */
+/**
+ * A quiescent shard (one that is idle and sends no heartbeats), as known to the leader's host and to the host of one
+ * member.
+ */
 export interface QuiescentShardRow {
   readonly shardId: ShardId;
   readonly term: Term;

@@ -15,6 +15,7 @@ import { restoreEverything } from "./restore-everything.js";
 import { restoreLost } from "./restore-lost.js";
 import { StoredBackup } from "./stored.js";
 
+/** The command-line flags of `drumline restore`. `as` and `everything` choose the form of the restore. */
 export interface RestoreFlags extends RestoreCopyFlags {
   readonly as?: string;
   readonly everything?: boolean;

@@ -80,7 +80,10 @@ async function untilMember(
   }
 }
 
-/** Returns those of the addresses at which a master may be running, although it does not answer. */
+/**
+ * Takes the Raft addresses of masters that do not answer, and returns those at which a master may be running
+ * nevertheless. It probes each master's API port, which is the Raft port plus 1.
+ */
 async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
   const vacant = await Promise.all(raftAddresses.map((address) => isNobodyListening(withPortOffset(address, 1))));
   return raftAddresses.filter((_, at) => !vacant[at]);

@@ -97,7 +97,7 @@ export async function moveMaster(directory: string, port: number): Promise<void>
   try {
     await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD, target: `127.0.0.1:${port}` });
   } catch (error) {
-    // The address is the same, or the master has never run.
+    // These two errors mean that there is nothing to move: the address is unchanged, or the master has never run.
     if (!isOpError(error) || (error.code !== "DL_ERR_REJECTED" && error.code !== "DL_ERR_SHARD_NOT_FOUND")) throw error;
   }
 }

@@ -2,7 +2,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { claimPorts, freePortTriples } from "../local/ports.js";
 
-/** The first port without `--ports`. */
+/** The first port that `drumline dev` uses if `--ports` is not given. */
 export const DEFAULT_PORT = 7_800;
 /**
  * Distance between the first ports of two processes. Several hosts on one machine (the setting `instances`) are the

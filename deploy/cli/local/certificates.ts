@@ -149,7 +149,8 @@ function existingOf(directory: string, name: string): Existing | undefined {
   try {
     certificate = new X509Certificate(readFileSync(join(directory, name, "tls.crt")));
   } catch {
-    // There is no certificate yet, or it is damaged. The command prints the names or the role that the new one gets.
+    // There is no certificate yet, or it is damaged, so there are no names and no role to keep. The user can see what
+    // the new certificate gets instead, because the command prints its names or its role.
     return undefined;
   }
   const caller = callerOf(certificate.toLegacyObject());

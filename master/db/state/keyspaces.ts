@@ -28,6 +28,7 @@ import type { ReplicaLocation, ShardDefaults, ShardSpec } from "./types.js";
 /** The maximum number of shards in one keyspace. */
 export const KEYSPACE_SHARDS_MAX = 1_024;
 
+/** The masters' replicated record of one keyspace. */
 export interface KeyspaceRecord {
   readonly name: string;
   /** The spec for the keyspace's shards. `spec.name` is the keyspace's name, to which shards add -1, -2, and so on. */

@@ -162,7 +162,8 @@ export function checkProgress(
   const limitMs = ctx.view.config.progressMs;
   const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
   // Bytes count as sent when they enter the socket buffers, so the count does not advance while those drain. If the
-  // sender has little bandwidth, every target then appears stalled. So each failure of the shard doubles the timeout.
+  // sender has little bandwidth, every target then appears stalled. So, once bytes have been sent, each failed
+  // operation of the shard doubles the timeout.
   const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
   const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
   if (forMs >= timeoutMs) return { kind: "stalled", forMs };

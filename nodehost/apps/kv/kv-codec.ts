@@ -17,14 +17,17 @@ import { ByteReader, ByteWriter, putU64 } from "../../../shared/codec/bytes.js";
 
 /** Maximum size of a key. Keys may contain any bytes; strings are stored as UTF-8. */
 export const KV_KEY_BYTES_MAX = 0xffff;
-/** Maximum size of a value. Appending can create a value that is larger than one command. */
+/**
+ * Maximum size of a value. It needs its own limit, because repeated appends can create a value that is larger than one
+ * command.
+ */
 export const KV_VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Limits of a page of keys. A pair that exceeds them is returned alone. */
+/** Limits of a page of keys. A single pair that is larger than the byte limit is returned alone in its page. */
 export const KV_PAGE_KEYS_MAX = 10_000;
 export const KV_PAGE_BYTES_MAX = 1024 * 1024;
 
-/** `Result.value` of every command. */
+/** The status of a key-value command, which every command returns in `Result.value`. */
 export const KvStatus = { Ok: 0, NotFound: 1, CompareFailed: 2, Malformed: 3, TooBig: 4 } as const;
 export type KvStatus = (typeof KvStatus)[keyof typeof KvStatus];
 
@@ -127,6 +130,7 @@ export function encodeKvQuery(query: KvQuery): Uint8Array {
   return w.finish();
 }
 
+/** Decodes what `encodeKvQuery` has encoded. Returns undefined if the bytes are not a valid query. */
 export function decodeKvQuery(bytes: Uint8Array): KvQuery | undefined {
   const op = QUERY_OPS[(bytes[0] ?? 0) - 1];
   const rest = bytes.subarray(1);

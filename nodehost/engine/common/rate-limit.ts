@@ -1,7 +1,7 @@
 /**
  * Limits how fast a host sends, receives or restores snapshots, so that a replica that catches up does not take disk,
- * network and CPU time from the shards that serve requests. Invariant: over any period that begins idle, the bytes that
- * pass exceed the rate by at most one chunk.
+ * network and CPU time from the shards that serve requests. Invariant: in any period that begins while the limiter is
+ * idle, the bytes that pass exceed what the rate allows by at most one chunk.
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -19,8 +19,9 @@ const DELAY_REST = 4;
 const SLOWDOWN_MAX = 8;
 
 /**
- * Throttles all snapshot streams of one direction together. The rate is fixed, but the more the host's clients are
- * delayed, the longer the next chunk waits. That protects disk and network; the `TimeSlicer` protects the event loop.
+ * Throttles all snapshot streams of one direction together. It enforces a fixed rate. In addition, it pauses between
+ * chunks while the host's clients are delayed: the greater their delay, the longer the pause. That protects disk and
+ * network; the `TimeSlicer` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;

@@ -51,7 +51,7 @@ export class HostWatchState {
   waking = false;
 }
 
-/** A target (a host id or address) at which the shards of this host have other members. */
+/** A target (a host id or address) at which other members of this host's shards run. */
 export interface MemberTarget {
   readonly target: Target;
   /** Number of replicas here with a member at the target, and how many of these may quiesce. */

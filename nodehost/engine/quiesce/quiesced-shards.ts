@@ -51,7 +51,10 @@ export class QuiescedShardSet<T> {
     return this.#held.size;
   }
 
-  /** Adds the record of a quiesced shard. `since` is the sequence number of the first digest that covers it. */
+  /**
+   * Adds the record of a quiesced (idle) shard, with its replica as `owner`. `since` is the sequence number of the
+   * first digest that covers the shard. A digest is the summary of this set that the two hosts compare.
+   */
   add(row: QuiescentShardRow, owner: T, since: number): void {
     this.delete(row.shardId);
     this.#held.set(row.shardId, { row, owner, since });

@@ -188,7 +188,10 @@ export class RequestTracker implements RequestCounts {
     this.leading.failAll("terminated", error);
   }
 
-  /** Ends the open requests of remote callers. Their slots are freed when they are applied or expire. */
+  /**
+   * Fails the open requests of remote callers, because this replica has stalled or halted. Their slots in the tables of
+   * pending requests stay taken until the requests are applied or expire.
+   */
   abandonRemote(why: string): void {
     const unknown = new OpError("DL_ERR_TIMEOUT", why);
     const rejected = new OpError("DL_ERR_SHARD_NOT_READY", why);
@@ -296,7 +299,10 @@ export class RequestTracker implements RequestCounts {
     return raft.leaderId !== 0 && this.#handed.hasUnresolvedBefore(raft.term) && this.proposals.hasResubmittable;
   }
 
-  /** Submits the waiting requests if the transfer has ended. If it has left no leader, the core drops them. */
+  /**
+   * Submits the requests that were waiting for a leadership transfer, if that transfer has ended. If the shard has no
+   * leader after the transfer, the requests are dropped.
+   */
   resume(nowMs: TimeMs): void {
     const { raft, electionTimeoutMs } = this.#owner;
     this.#nextCheckMs = nowMs + electionTimeoutMs / CHECKS_PER_ELECTION_TIMEOUT;
@@ -333,7 +339,8 @@ export class RequestTracker implements RequestCounts {
     const { raft } = this.#owner;
     if (raft.isChangingLeader(nowMs)) return false;
     if (raft.leaderId === 0) return true;
-    // A follower is not told when its leader abandons a transfer, but no transfer outlasts an election timeout.
+    // Wait while the leader, on another host, may still be transferring its leadership. A follower is not told when its
+    // leader abandons a transfer, but no transfer outlasts an election timeout, so the wait ends then.
     if (this.#remoteTransfer?.term === raft.term && nowMs < this.#remoteTransfer.endMs) return false;
     // To keep the order, wait for the proposals in flight. They may still be dropped and submitted again, and some of
     // them are older than the waiting ones.
@@ -377,7 +384,10 @@ export class RequestTracker implements RequestCounts {
     this.#lastApplied = sequence;
   }
 
-  /** Like `answered`, for an entry that `update` does not see: a membership change, or a command that its session refuses. */
+  /**
+   * Like `answered`, for an entry that the state machine's `update` does not see: a membership change, or a command
+   * that its session refuses.
+   */
   passed(sequence: number): void {
     this.#lastApplied = sequence;
   }

@@ -43,8 +43,8 @@ export interface FeedSourceShard {
 export interface Position extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**
-   * The end of the log when the page was read, and the log's checksum there. Pages carry current values, so the reader
-   * may have seen changes up to that offset.
+   * `seen` is the offset of the log's end when the page was read, and `checksum` is the log's checksum at `seen`. Pages
+   * carry current values, so the reader may have seen changes up to `seen`, even if it has read only up to `offset`.
    */
   readonly seen: number;
   readonly checksum: number;

@@ -168,8 +168,8 @@ function ruleOf(
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
     typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
-  // An overdue expiry alone is no reason to suspend the object's timers: it sends no message, so it cannot harm other
-  // objects.
+  // Unless the mode holds everything, only ordinary timers count, and not the object's expiry. An overdue expiry alone
+  // is no reason to suspend the object's timers: it sends no message, so it cannot harm other objects.
   const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
   return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
 }
@@ -264,7 +264,10 @@ function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly
   return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
 }
 
-/** The revision that the imported outcome requires. With 0, it applies only if the object does not exist. */
+/**
+ * Returns the revision that the stored object must have for the imported record to be applied. With 0, the record is
+ * applied only if the object does not exist.
+ */
 function replacedRevision(
   replica: ReplicaPort,
   { type, key }: Pick<StoredObject, "type" | "key">,

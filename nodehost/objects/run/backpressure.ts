@@ -12,10 +12,11 @@ import type { BackpressureTarget } from "../../../shared/objects/operations.js";
 import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
 
 /**
- * The kinds of work that send messages, in the order in which backpressure stops them. A parked task (a message that
- * has failed before) may always send to a closed object, which is one that has so many messages that it accepts no new
- * ones. Otherwise two failed objects that send to each other would never drain. A reply may always be sent too, because
- * its receiver is waiting for it.
+ * The kinds of work that send messages, in the order in which backpressure stops them. Backpressure "closes" an object
+ * that has too many messages, so that it accepts no new ones. Two kinds may always send to a closed object:
+ * - A parked task, which is a message that has failed before. Otherwise two failed objects that send to each other
+ *   would never drain.
+ * - A reply, because its receiver is waiting for it.
  */
 export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
@@ -32,8 +33,9 @@ const OBJECT_SHARE = 1 / 128;
 const TYPE_SHARE = 1 / 4;
 
 /**
- * Returns the `SenderKind` of a task that sends `sentBytes`. A message that has failed before is a `ParkedTask`. A task
- * is a `GrowingTask` if it adds to the backlog: it is not a message, or it sends more than its own size.
+ * Returns the `SenderKind` of a task that sends `sentBytes`. If the task is an incoming message that has failed before,
+ * it is a `ParkedTask`. Otherwise it is a `GrowingTask` if it adds to the backlog: either the task is not a message, or
+ * it sends more bytes than its own size.
  */
 export function senderKindOf(task: Task, sentBytes: number): number {
   if (isMessage(task) && task.failures > 0) return SenderKind.ParkedTask;
@@ -105,7 +107,9 @@ export class BlockedTasks {
     this.joins(task);
   }
 
-  /** Adds the task and returns true if its object already has waiting tasks. */
+  /**
+   * If the task's object already has waiting tasks, adds the task behind them and returns true. Otherwise does nothing.
+   */
   joins(task: Task): boolean {
     const object = this.isEmpty ? undefined : this.#objects.get(objectIdOf(task));
     if (object === undefined) return false;
@@ -114,7 +118,10 @@ export class BlockedTasks {
     return true;
   }
 
-  /** Removes and yields the tasks of each object whose first task can send now, or is gone. */
+  /**
+   * Removes and yields the waiting tasks of each object that is no longer blocked: either its first waiting task can
+   * send now, or that task is no longer in `all`.
+   */
   *takeReady(all: ReadonlyMap<number, Task>): Iterable<Task> {
     for (const [name, { tasks, backpressure }] of this.#objects) {
       if (all.has(tasks[0]?.id ?? 0) && backpressure() !== undefined) continue;

@@ -99,7 +99,7 @@ export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
   return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
 }
 
-/** The budgets of one shard. */
+/** One shard's memory budgets. For each kind of data (`ShardBudget`), a budget limits how much the shard keeps. */
 export interface Budgets {
   /** The shard's current budget for this kind, in the shard's counted bytes, which exclude heap overhead. */
   bytesMax(kind: ShardBudget): number;

@@ -4,7 +4,8 @@
  *
  * Invariants: an outcome "fits", and is applied, only if its object still has the revision on which the commands ran,
  * none of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last
- * change, so an object that was removed and made again never has an old one. States are never changed in place.
+ * change, so an object that was removed and made again never repeats a revision from before its removal. States are
+ * never changed in place.
  */
 
 import { crc32 } from "node:zlib";
@@ -100,8 +101,8 @@ import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /**
- * The result of an entry that was applied in full. Otherwise `Result.value` is the number of outcomes that were
- * rejected because they no longer fit the state, and `Result.data` has their positions.
+ * The result of an entry that was applied in full. If some of an entry's outcomes were rejected instead, because they
+ * no longer fit the state, `Result.value` is their number and `Result.data` has their positions.
  */
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
@@ -109,8 +110,9 @@ export const BACKUP_HOLD_RESULT: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /**
- * How replicas apply one kind of entry. Once a rule is released, only its `isUpkeep` may change, because that flag
- * affects which entries are proposed, and not how they are applied.
+ * How replicas apply one kind of entry. Once a rule has shipped in a release, it must not change, or replicas of
+ * different versions would apply an entry differently. Only its `isUpkeep` may change, because that flag affects which
+ * entries are proposed, and not how they are applied.
  */
 interface EntryRule {
   /**
@@ -119,9 +121,10 @@ interface EntryRule {
    */
   readonly needs?: ShardFeature;
   /**
-   * Whether a shard that is frozen for a split (split.ts) applies the entry. "all": always, because the entry changes
-   * nothing that a child inherits, or seals the shard. "own": only if it delivers messages that the shard, while
-   * emptying its outbox, has sent to itself. Default: never.
+   * Whether a shard that is frozen for a split (split.ts) applies the entry. Default: never.
+   * - "all": always. Such an entry either changes nothing that a child inherits, or it seals the shard, which makes the
+   *   inherited state final.
+   * - "own": only if the entry delivers messages that the shard has sent to itself while emptying its outbox.
    */
   readonly frozen?: "all" | "own";
   /**
@@ -659,7 +662,10 @@ export abstract class ShardMachine {
     return new ShardData(tables, listener, shardSupports(level, "rowVersions"));
   }
 
-  /** The number of reads that have hit corrupt data on disk. */
+  /**
+   * The number of reads that have hit corrupt data on disk. It is 0 here; the subclass with tables on disk overrides
+   * it.
+   */
   get damagedReads(): number {
     return 0;
   }

@@ -10,7 +10,10 @@ import { EXACT, encodeWith, Tag, ValueReader } from "../../../shared/objects/val
 import { latin1Of } from "../table/port.js";
 import { Op } from "./draft.js";
 
-/** Each command of an outcome takes one pass over the state. For more commands than this, decoding once is cheaper. */
+/**
+ * Patching takes one pass over the encoded state for each command of an outcome. For more commands than this, decoding
+ * the state once is cheaper.
+ */
 const PASSES_MAX = 4;
 
 /**

@@ -71,6 +71,7 @@ export interface Tables {
   readonly rows: Table<string>;
 }
 
+/** The tables of a shard that keeps its objects and rows in memory. */
 export interface MemoryTables extends Tables {
   readonly objects: ObjectTable<StoredObject>;
   readonly rows: RowTable;
@@ -225,7 +226,11 @@ export class ShardData {
     return this.#rows.keys("staged", {}, limit);
   }
 
-  /** Says whether an outcome of this version may change an object of the type. */
+  /**
+   * Says whether an outcome that code of this `version` has produced may change an object of the type. It may not if a
+   * newer version has declared the type's indexes, or if it refers to uploaded ("staged") rows whose number of parts
+   * differs from what the shard has.
+   */
   fits(type: string, version: number, data: DataChanges | undefined): boolean {
     if (data === undefined && this.#indexes.size === 0) return true;
     if ((data?.indexed?.version ?? version) < (this.#indexes.get(type)?.version ?? 0)) return false;

@@ -41,7 +41,10 @@ const TASK_FACTOR = 1.5;
  * so that two shards that ask each other can keep answering.
  */
 const REPLY_FACTOR = 2;
-/** When the whole outbox is full, the queue for each target shard may use only this fraction of the outbox budget. */
+/**
+ * When the whole outbox is full, the queue for each target shard may use only this fraction of the outbox budget.
+ * Messages are then still accepted for the shards whose queues are short.
+ */
 const SMALL_SHARE = 1 / 256;
 /**
  * A target shard's queue counts as backlogged once its oldest message has waited this long, because its newest message
@@ -59,6 +62,7 @@ interface Link {
   error: string;
 }
 
+/** Delivers the messages in a shard's outbox to the shards of their target objects. It is also called the courier. */
 export class OutboxSender {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;

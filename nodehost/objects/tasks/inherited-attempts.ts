@@ -18,8 +18,9 @@ import { isEffect } from "../state/task.js";
 import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
 /**
- * Sends the claims and reports of a split shard's replica to both children. Rejects if a child does not answer, but
- * only after the other child has settled.
+ * Sends a batch of effect attempts from a replica of a split shard to both children. The batch has claims, which the
+ * replica logs before it runs an attempt, and reports of how attempts ended. Rejects if a child does not answer, but
+ * only after the call to the other child has settled.
  */
 export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
   const entry = effectsEntry({

@@ -114,8 +114,9 @@ export class TimerImport {
   }
 
   /**
-   * Call it at the end of the input. Throws if it had timers that no record with their object's state has followed.
-   * `hasCome` only chooses the error's advice: it says whether that record was earlier in the input.
+   * Call it at the end of the input. A record with only timers must be followed by the record with their object's
+   * state. Throws if that record has not followed. `hasCome` only chooses the error's advice: it says whether that
+   * record was earlier in the input.
    */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, { place }] of this.#ahead) throw orphanedRecordsError("timers", what, place, hasCome(what));
@@ -162,7 +163,10 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
   };
 }
 
-/** The version and seed of a timer or alarm, as far as they are given. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Validates the version and the seed of an imported timer or alarm, and returns those of the two that are given. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function checkVersionAndSeed(
   version: unknown,
   seed: unknown,

@@ -94,7 +94,8 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   }
 
   again(error: OpError): boolean {
-    // A call is canceled only if its caller or this client gives up.
+    // Retry after an unknown outcome, unless the call was canceled: that happens only if its caller or this client
+    // gives up.
     if (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") return true;
     return canRetryOnAnotherHost(error);
   }
