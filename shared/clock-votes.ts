@@ -16,7 +16,10 @@ export interface ClockVote {
   readonly offsetMs: number | undefined;
 }
 
-/** The range in which the median must lie, whatever the clocks of the machines that have not reported show. */
+/**
+ * The range in which the median of the machines' clocks must lie. Some machines may not have reported, and the range
+ * holds whatever their clocks show.
+ */
 export interface ClockRange {
   readonly machines: number;
   /**

@@ -27,7 +27,7 @@ export interface Pin {
 
 /**
  * The calls to shards that `pinConsistentCut` needs. Each call is one attempt, and must have its own timeout. `attempt`
- * counts from 0, so that retries can go to other hosts.
+ * counts from 0. It is passed so that the implementation can send retries to other hosts.
  */
 export interface ConsistentCutCalls<P extends Pin> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;

@@ -133,8 +133,8 @@ function publish(state: MasterState, split: SplitRecord, atMs: number): CommandR
 
 /**
  * Marks a published split as done, or an aborted split as undone. The operation of an aborted split has ended already.
- * The operation of a published split may have ended too: a shard has only one open operation, so it may have been ended
- * to let the parent be repaired.
+ * The operation of a published split may have ended too: a shard has only one open operation, so the split's operation
+ * may have been ended to allow a repair of the parent.
  */
 function end(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
   const { shardId, splitId, stage, children } = split;

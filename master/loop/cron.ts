@@ -47,7 +47,10 @@ export function nextCronTime(expression: string, afterMs: number): number {
   return Math.min(...splitCronExpression(expression).map((one) => nextOf(one, afterMs)));
 }
 
-/** Returns the local time as a timestamp: the instant at which a UTC clock shows what the local clock shows at `ms`. */
+/**
+ * Converts the instant `ms` to a local clock reading, encoded as if it were UTC. For example, at UTC+2 the instant
+ * 10:00 UTC gives the timestamp of 12:00 UTC.
+ */
 function readingAt(ms: number): number {
   return ms - new Date(ms).getTimezoneOffset() * MINUTE_MS;
 }
@@ -57,8 +60,8 @@ function nextOf(expression: string, afterMs: number): number {
   const timeOfDayMs = (hour[0] ?? 0) * HOUR_MS + (minute[0] ?? 0) * MINUTE_MS + (second[0] ?? 0) * 1_000;
   const task = cron.createTask(expression, () => {}, { timezone: "UTC" });
   try {
-    // If daylight saving skips a time at the end of a day, that time is due on the next day. So the search begins a day
-    // earlier.
+    // If daylight saving skips a time at the end of a day, that time is due on the next day. So the search begins on
+    // the day before that of `afterMs`.
     const firstDay = Math.floor(readingAt(afterMs) / DAY_MS) * DAY_MS - DAY_MS;
     for (let day = firstDay; day < firstDay + SEARCH_MS; day += DAY_MS) {
       if (!task.match(new Date(day + timeOfDayMs))) continue;

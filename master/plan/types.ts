@@ -17,7 +17,10 @@ export interface PlanConfig {
   readonly catchUpEntries: number;
   /** A member is not live if its leader has not heard from it for longer than this. */
   readonly memberSilentMs: number;
-  /** Delay before a step without effect is retried. Doubles with each attempt, up to `retryMaxMs`. */
+  /**
+   * Delay before a step of an operation is retried, if it has had no effect. Doubles with each attempt, up to
+   * `retryMaxMs`.
+   */
   readonly retryMs: number;
   readonly retryMaxMs: number;
   /** Number of attempts after which a step fails its operation. Removals are retried without limit. */
@@ -172,7 +175,10 @@ export type ShardHealth =
   | "quorumLost"
   /** A new replica is needed, but no host can take it. */
   | "unplaceable"
-  /** Two replicas failed with the same fault, or two memberships have the same index. An operator must decide. */
+  /**
+   * Two replicas failed with the same fault, or the leader's membership differs from the confirmed one at the same
+   * index. An operator must decide.
+   */
   | "inconsistent"
   | "deleting"
   | "deleted";

@@ -17,7 +17,7 @@ export interface NodeHostState {
   readonly logInfo: readonly LogInfo[];
   readonly log: ReturnType<LogDb["metrics"]>;
   /**
-   * Two positions in the log that all replicas of the host share, as sequence numbers. `recoveredSequence` is how far
+   * Two positions, as sequence numbers, in the host's log, which all its replicas share. `recoveredSequence` is how far
    * the log reached when the host started, and `durableSequence` is how far it is durable now.
    */
   readonly recoveredSequence: number;

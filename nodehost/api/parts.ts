@@ -30,7 +30,8 @@ export interface Parts {
   readonly leaders: LeaderHub;
   readonly leaderRuns: WhileLeaderRunners;
   /**
-   * The warnings about state machines that were already logged. All replicas of an app would repeat the same warnings.
+   * The warnings about state machines that were already logged. Without this set, every replica of an app would log the
+   * same warnings again.
    */
   readonly machineWarnings: Set<string>;
   readonly events: EventHub;

@@ -1,7 +1,7 @@
 /** Locations of the log, WAL and snapshots in a host's data directory. */
 import * as path from "node:path";
 
-/** The directories in which a host stores its data. */
+/** The configured directories of a host, from which `dataPaths` derives where each kind of data is stored. */
 export interface DataPlace {
   readonly dataDir: string;
   /** Default `wal` below `dataDir`. */

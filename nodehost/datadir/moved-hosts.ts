@@ -11,7 +11,7 @@ import { OpError } from "../../shared/errors.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Hello, Transport } from "../transport/port.js";
 
-/** If the earlier address does not answer for this long, the host has moved. It exceeds the connect timeout. */
+/** If the earlier address does not answer for this long, the host has moved. This time exceeds the connect timeout. */
 const MOVED_MS = 3_000;
 /**
  * If the connection to the earlier address is still open this long after the first message, the earlier process is

@@ -126,7 +126,10 @@ async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move)
   return !leads(replica) && replica.raft.leaderId !== 0;
 }
 
-/** True for the only voter of a shard: a witness cannot lead, so stepping down would only stop the shard. */
+/**
+ * True for the only voter of a shard, which a drain leaves alone. No other member can lead, not even a witness, so
+ * stepping down would only stop the shard.
+ */
 function isAlone({ raft: { membership } }: Replica): boolean {
   return membership.voters.size === 1;
 }

@@ -1,8 +1,11 @@
 /**
- * Starts a replica from its data on disk, in one of three forms: the first start of an initial member (with all initial
- * members), the first start of a member that joins later, or a restart (neither). The bootstrap record says which form
- * the first start used; it is durable before the replica runs, and later starts must match the record. If a start
- * fails, the state machine is closed again.
+ * Starts a replica from its data on disk, in one of three forms:
+ * - the first start of an initial member, which is given all initial members;
+ * - the first start of a member that joins later, with `join`;
+ * - a restart, with neither initial members nor `join`.
+ *
+ * The bootstrap record says which form the first start used; it is durable before the replica runs, and later starts
+ * must match the record. If a start fails, the state machine is closed again.
  */
 
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";

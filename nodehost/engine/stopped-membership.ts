@@ -1,6 +1,6 @@
 /**
- * The membership of a stopped replica at the end of its log: the one in its snapshot, or its initial members, with all
- * later membership changes, committed or not.
+ * Computes the membership of a stopped replica at the end of its log. It starts from the membership in the replica's
+ * snapshot, or from its initial members, and applies all later membership changes, committed or not.
  */
 import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { decodeConfigChange } from "../../shared/raft/membership-codec.js";

@@ -60,7 +60,7 @@ export interface CallStreamsOptions {
   readonly limits?: Pick<GrpcServerLimiter, "of">;
   /**
    * Measures the CPU cost of calls, which determines the window (the limit on open calls). Also counts the calls that
-   * clients rejected under overload.
+   * clients have rejected on their own side under overload, as they report them to this host.
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */

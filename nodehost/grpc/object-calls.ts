@@ -172,8 +172,8 @@ export class ObjectService {
   }
 
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
-    // A host before 0.4 does not say on whose behalf it forwards. Its forwarded query arrives with a host's
-    // certificate, and so could name any caller.
+    // Refuse a watch that a host before 0.4 has forwarded. Such a host does not say on whose behalf it forwards. Its
+    // forwarded query arrives with a host's certificate, and so could name any caller.
     if (metadata.get(FORWARDED_METADATA_KEY).length > 0 && metadata.get(FOR_CALLER_METADATA_KEY).length === 0) {
       throw new OpError(
         "DL_ERR_SHARD_NOT_READY",
@@ -190,8 +190,9 @@ export class ObjectService {
   }
 
   /**
-   * Returns the caller's name, or undefined without authentication. The guard writes each sender's name into the
-   * metadata, unless the sender is a host. A host may call on behalf of the caller `named`.
+   * Returns the caller's name, or undefined without authentication. The server's authentication guard writes each
+   * sender's name into the metadata, unless the sender is a host. So a missing name means that a host is calling, and a
+   * host may call on behalf of the caller `named`.
    */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;
@@ -225,7 +226,10 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
 }
 
-/** Returns the call that a web server makes in the name of a user. Throws unless the server may name callers. */
+/**
+ * Returns the call that a web server makes in the name of a user. Throws unless the server has the role "web", which
+ * allows such calls.
+ */
 function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
   const type = stripBrowserPrefix(call.type) ?? call.type;

@@ -29,8 +29,8 @@ export interface LiveCheckOptions {
 
 /**
  * Verifies all records of an open LMDB environment in a child process. Rejects with DL_ERR_LOGDB_CORRUPT for damage,
- * with DL_ERR_CANCELED, and with DL_ERR_STORAGE_FAILED if the check could not finish. Settles when no child has the
- * file open.
+ * with DL_ERR_CANCELED if the signal aborts, and with DL_ERR_STORAGE_FAILED if the check could not finish. Settles only
+ * once no child has the file open.
  */
 export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
   const file = join(check.directory, "data.mdb");

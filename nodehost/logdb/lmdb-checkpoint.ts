@@ -149,7 +149,10 @@ function sumOf(sums: ReadonlyMap<string, number>): Uint8Array {
   return bytes;
 }
 
-/** LMDB may decode a damaged key as a number, a list or anything else. */
+/**
+ * Formats a key for an error message. The key may not be a string, because LMDB may decode a damaged key as a number, a
+ * list or anything else.
+ */
 function printable(key: unknown): string {
   return typeof key === "string"
     ? key.replace(/[^ -~]/g, "?").slice(0, 64)

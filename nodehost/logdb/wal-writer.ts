@@ -208,8 +208,9 @@ export class WalWriter {
     if (this.#stopped) return;
     if (this.#spare !== undefined || this.#offset <= (this.#segment?.length ?? 0) / 2) return;
     if (this.#env.now() < this.#prepareAfterMs) return;
-    // Report 0 free bytes while an append waits for the new segment, or while proposals are refused after a full disk.
-    // The segment is then zero-filled at full speed.
+    // `prepare` zero-fills the new segment at a pace that depends on the space left in the current one. Report 0 free
+    // bytes while an append waits for the new segment, or while proposals are refused after a full disk. The new
+    // segment is then zero-filled at full speed.
     const roomLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
     this.#spare = this.#segments.prepare(0, roomLeft).then(
       (segment) => {
@@ -261,7 +262,8 @@ export class WalWriter {
     const startBlock = this.#offset / WAL_BLOCK_BYTES;
     const bytes = this.#frame.finish({ kind, sequence, startBlock, segment });
     const sinceMs = this.#env.now();
-    // A crash between two pieces leaves a torn frame, as a crash during one write can.
+    // Writing in pieces adds no new kind of failure: a crash between two pieces leaves a torn frame, as a crash during
+    // one write can.
     for (let from = 0; from < bytes.length && !this.#stopped; ) {
       const piece = bytes.subarray(from, from + this.#pieceBytes);
       const ticket = this.#watch.begin("a write of the log");

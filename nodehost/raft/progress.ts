@@ -13,8 +13,8 @@ interface Sent {
 }
 
 /**
- * Replicate messages that are sent and not yet acknowledged. A linked list, because it usually holds at most one
- * message.
+ * Replicate messages that are sent and not yet acknowledged. It usually holds at most one message, so it is a plain
+ * linked list.
  */
 class Inflight {
   #oldest: Sent | undefined;
@@ -85,7 +85,7 @@ export class Progress {
   /** Time of the last Replicate or heartbeat to this peer. */
   lastSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Time the peer last took to acknowledge the newest entries; at most a quarter of an election timeout. */
+  /** How long the peer last took to acknowledge the newest entries, capped at a quarter of an election timeout. */
   answerMs: TimeMs = 0;
   /** A non-voting member has acknowledged a snapshot that its state machine has not restored yet. */
   restoring = false;

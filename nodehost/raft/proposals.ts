@@ -23,6 +23,10 @@ import type { RaftState, SeenSequences } from "./state.js";
 import { isTransferring } from "./transfer.js";
 import { decodeBlockConfigChanges } from "./validate.js";
 
+/**
+ * Proposes commands. A leader appends them, and any other replica forwards them to its leader. They are reported as
+ * dropped if the leader refuses to append them, or if no leader is known.
+ */
 export function propose(s: RaftState, body: BlockBody): void {
   if (s.role === "leader") {
     const refusal = appendOrRefuse(s, body);

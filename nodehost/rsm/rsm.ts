@@ -300,7 +300,8 @@ export class Rsm implements ReplicaStateMachine {
     const hash = this.#applier.hash("background");
     if (hash === undefined || typeof hash === "string") return hash;
     if (typeof hash.then !== "function") throw new OpError("DL_ERR_APP_INVALID", hashProblem(hash));
-    // An asynchronous hash is requested once; a later call gets it, unless another entry was applied meanwhile.
+    // The hash is asynchronous, so this call starts it and returns undefined. A later call gets the result without
+    // requesting it again, unless another entry was applied meanwhile.
     const end = (late?: string): void => {
       this.#lateHash = { index: applied, hash: late };
       this.#isHashing = false;
@@ -458,8 +459,8 @@ export class Rsm implements ReplicaStateMachine {
       this.#refuseIfDown();
       if (this.damage !== undefined) this.#refuseIfDamaged(this.damage);
       signal.throwIfAborted();
-      // During a replay, an on-disk state machine is ahead of the applied membership and sessions. They would not match
-      // its state in a snapshot.
+      // During a replay of the log, an on-disk state machine is ahead of the applied membership and sessions. A
+      // snapshot taken now would combine its state with a membership and sessions of an earlier index.
       if (this.#isReplaying) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
       const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();

@@ -235,8 +235,8 @@ export class TestObjects extends Administration implements FeedClient {
   };
 
   /**
-   * Returns the handle of one object, whose calls are made as `caller`. An exception of a command or query is the
-   * `cause` of the error with which the call rejects.
+   * Returns the handle of one object. `options` is the name of the caller as whom the calls are made. An exception of a
+   * command or query is the `cause` of the error with which the call rejects.
    *
    * Instead of the caller's name you may pass a client's options, including `caller`. `timeoutMs` never expires.
    */
@@ -481,8 +481,8 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Returns the simulated host on which the replica runs. It schedules everything as microtasks, so all of it has
-   * finished at the next iteration of the event loop.
+   * Returns the simulated host on which the replica runs. The host schedules all its work as microtasks, so that work
+   * has finished by the next iteration of the event loop.
    */
   #port(): ReplicaPort {
     const soon = (call: () => void): TimerHandle => {

@@ -94,7 +94,10 @@ export interface FrameSink {
   onFrame(kind: number, frame: Uint8Array, durableSequence: number): boolean;
 }
 
-/** Memory in which the readers of one transport join frames that arrived in several chunks, one frame at a time. */
+/**
+ * A buffer in which a frame that arrived in several chunks is joined. All readers of one transport share it, and use it
+ * for one frame at a time.
+ */
 export class JoinBuffer {
   #bytes: Uint8Array | undefined;
 

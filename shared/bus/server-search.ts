@@ -30,9 +30,9 @@ export class NatsServerSwitcher {
   }
 
   /**
-   * Moves to another server if necessary, and must be called regularly. `silentMs` is the time since the last message
-   * from a peer. The process moves once that reaches `timeoutMs`, which is also the minimum time that it stays on a
-   * server.
+   * Moves to another NATS server if necessary, and must be called regularly. `silentMs` is the time since the last
+   * message from a peer. The process moves once `silentMs` reaches `timeoutMs`. It stays on each server for at least
+   * `timeoutMs`.
    */
   poll(silentMs: number, timeoutMs: number): void {
     const { now, random, logger } = this.#env;

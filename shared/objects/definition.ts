@@ -29,7 +29,7 @@ export interface QueryContext<State, Collections = unknown> {
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this object type whose format the command's arguments have, because that version stored them. For a
+   * The version of this object type that stored the command's arguments, so they have that version's format. For a
    * task, it is the version of the command that set the timer, sent the message or request, or started the effect. For
    * a call, it is the current version, or the version of the effect that makes the call. Hosts always set this field.
    * It is optional only so that tests can build a context by hand.

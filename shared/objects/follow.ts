@@ -218,8 +218,8 @@ export async function fetchFollowPage(
 }
 
 /**
- * Checks that `tail` belongs to the same collection as the reader's position, and records the collection's identity in
- * the position. Throws DL_ERR_OBJECT_REPLACED if it does not. Returns false if the reader must stop because of
+ * Checks that `tail` belongs to the same collection as the reader's position, and throws DL_ERR_OBJECT_REPLACED if it
+ * does not. Records the collection's identity in the position. Returns false if the reader must stop because of
  * `untilRemoved`. `isPresent` is true if `tail` is at least as recent as everything that the reader has received.
  */
 function adopt(

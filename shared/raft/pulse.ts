@@ -50,9 +50,10 @@ export type HostPulse =
       readonly rows: readonly QuiescentShardRow[];
     }
   /**
-   * The answer to a `held` message. `rows` lists the outdated rows of that message: the shards that the sender of this
-   * answer does not lead as quiescent shards. If `rows` is empty, the message answers a digest instead. It then means
-   * that the sender is alive, but sends no digests to the receiver, because it knows of no quiescent shard that the two
-   * hosts share.
+   * This message has two meanings:
+   * - With `rows`, it answers a `held` message, and lists the outdated rows of that message: the shards that the sender
+   *   of this answer does not lead as quiescent shards.
+   * - With empty `rows`, it answers a digest. It then means that the sender is alive, but sends no digests to the
+   *   receiver, because it knows of no quiescent shard that the two hosts share.
    */
   | { readonly kind: "stale"; readonly rows: readonly QuiescentShardRow[] };

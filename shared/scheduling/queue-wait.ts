@@ -61,7 +61,10 @@ export class QueueLoadShedder {
   readonly #meter: OverloadMeter;
   readonly #shardId: ShardId;
   #samples: readonly Sample[] = [];
-  /** The lowest values of the last `SAMPLES` samples; undefined unless calls have waited in all of them. */
+  /**
+   * For each field, the lowest value in the last `SAMPLES` samples; undefined unless calls have waited in all of those
+   * samples.
+   */
   #estimate: Sample | undefined;
   #estimatedMs: TimeMs = 0;
   /** Start of the sample that is being measured. Sampling begins when a call has waited for `WAIT_MIN_MS`. */
@@ -145,7 +148,8 @@ export class QueueLoadShedder {
   /** Counts rejected calls, and returns their error. */
   reject(calls: number, timeoutMs: number, nowMs: TimeMs): OpError {
     const shedTimeoutMs = this.#sheds(this.#shedTimeoutMs, nowMs) ? this.#shedTimeoutMs : 0;
-    // Callers with short timeouts must not prolong the shedding of callers with long ones.
+    // Shedding lasts for a multiple of `#shedTimeoutMs` after `#rejectedMs`. Callers with short timeouts must not
+    // prolong the shedding of callers with long ones, so their rejections do not move `#rejectedMs`.
     if (timeoutMs >= shedTimeoutMs / 2) {
       this.#shedTimeoutMs = Math.max(timeoutMs, shedTimeoutMs);
       this.#rejectedMs = nowMs;

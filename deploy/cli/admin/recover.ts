@@ -21,6 +21,7 @@ import { POLL_MS } from "../common/output.js";
 import { count } from "../common/words.js";
 import { type AdminRequestFlags, audit, printPlan } from "./changes.js";
 
+/** The command-line flags of `drumline recover`. */
 export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
   readonly survivor?: string;
   readonly giveUp?: string;

@@ -227,8 +227,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
     await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
-  // Finish the restores only now that all of them have their data. If the command is interrupted, repeating it can only
-  // continue unfinished restores.
+  // Finish the restores only now that all of them have their data. Repeating an interrupted command can continue only
+  // the restores that are unfinished, so none should be finished early.
   for (const copy of copies) {
     const { name } = copy.order;
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
@@ -261,7 +261,8 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
 
 /**
  * True if the name of the keyspace that is being restored belongs to an existing keyspace, and that keyspace is empty.
- * `drumline serve` creates such a keyspace at its first start, and it may be deleted if nobody has used it.
+ * `drumline serve` creates such a keyspace at its first start. The restore may delete that keyspace if nobody has used
+ * it.
  */
 async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);

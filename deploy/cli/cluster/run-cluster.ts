@@ -59,7 +59,7 @@ interface Children {
   readonly startChild: StartChild;
 }
 
-/** Runs until the process is told to stop, and then exits. */
+/** Runs `drumline serve` as one machine of a cluster, until the process is told to stop, and then exits. */
 export async function runCluster(serving: ClusterServeOptions): Promise<never> {
   const { output, config: given } = serving;
   const { data, logLevel, shutdownTimeout } = given.values;

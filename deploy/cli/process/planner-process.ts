@@ -46,7 +46,7 @@ export class PlannerProcess implements PlannerRunner {
   #start(): ChildProcess {
     const child = fork(new URL("./planner-program.js", import.meta.url), [this.#path, String(process.pid)], {
       execArgv: [`--max-old-space-size=${HEAP_MIB}`],
-      // The module prints to stderr, because scripts read the master's stdout.
+      // Send the module's stdout to stderr (descriptor 2), because scripts read the master's stdout.
       stdio: ["ignore", 2, 2, "ipc"],
     });
     const end = (error: Error): void => {

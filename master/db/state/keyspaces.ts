@@ -54,6 +54,7 @@ export interface SlotRange {
   readonly shardId: ShardId;
 }
 
+/** The commands of shard 0 that create, change and delete keyspaces. */
 export type KeyspaceCommand =
   /** Records the keyspace. The planner then creates the shards that are missing. */
   | {

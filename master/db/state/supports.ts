@@ -11,7 +11,10 @@ import type { MasterView } from "./state.js";
 
 type Levelled = Pick<MasterView, "featureLevel">;
 
-/** True if the feature level allows the feature: every master supports it, and masters that do not cannot join. */
+/**
+ * True if the feature level allows the feature. Then every master supports the feature, and a master that does not
+ * support it cannot join.
+ */
 export function supports(state: Levelled, feature: Feature): boolean {
   return state.featureLevel >= FEATURES[feature];
 }

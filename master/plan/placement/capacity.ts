@@ -19,7 +19,7 @@ import {
   UNKNOWN_NEED,
 } from "./resources.js";
 
-/** A disk with less free space gets new replicas only as a last resort. */
+/** A disk with less free space than this gets new replicas only as a last resort. */
 const LOW_BYTES = 256 * 1024 * 1024;
 
 /** The resource of which a host has too little for a new replica. */

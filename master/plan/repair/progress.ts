@@ -46,8 +46,8 @@ export type ProgressProblem =
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
 
 /**
- * Updates and returns the member's progress record, from its leader's report. The record is dropped by any check of the
- * shard that does not call this function.
+ * Updates and returns the member's progress record, from its leader's report. Call it in every check of the shard for
+ * as long as the member is tracked: a check that does not call it drops the record.
  */
 export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRecord {
   const { shard, leader, replicaId, step = 0 } = follower;
@@ -55,7 +55,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const { commit, term } = leader.info;
   const reported = reportOf(follower);
   const { match = 0, copy } = reported ?? {};
-  // While an operation is paused, its new member may not even have been started.
+  // While an operation is paused, its new member may not even have been started, so it cannot be expected to progress.
   const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || makesNoProgress(leader.info);
   const isSuspended = follower.step !== undefined && isPaused;
   const known = ctx.memory.lastProgress(shard.shardId, replicaId);
@@ -133,7 +133,8 @@ function keepsUp(
   reported: MemberProgress | undefined,
 ): boolean {
   if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
-  // Under heavy writes a healthy member is always many entries behind, but never for long.
+  // Under heavy writes a healthy member is always many entries behind, but never for long. So judge an established
+  // member by time: its leader reports `behindMs` only if it has been behind for unusually long.
   if (step === undefined) return reported.behindMs === undefined;
   // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
   // reported only occasionally.
@@ -142,8 +143,8 @@ function keepsUp(
 
 /**
  * True if the member's position is expected to change. False while there is a known reason why it does not, for example
- * while the member restores a snapshot. A restore reports no progress. Waiting for it is safe, because it reports a
- * fault if it fails.
+ * while the member restores a snapshot. A restore reports no progress. Waiting for the restore is safe, because the
+ * member reports a fault if the restore fails.
  */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);

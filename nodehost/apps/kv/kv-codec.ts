@@ -95,7 +95,10 @@ export function encodeKvCommand(command: KvCommand): Uint8Array {
   return w.finish();
 }
 
-/** Returns views into `bytes`; undefined if they are not a valid command. */
+/**
+ * Decodes a command, whose key and values are views into `bytes`. Returns undefined if the bytes are not a valid
+ * command.
+ */
 export function decodeKvCommand(bytes: Uint8Array): KvCommand | undefined {
   const length = bytes.length;
   if (length < 3) return undefined;

@@ -82,8 +82,8 @@ export const INITIAL_REQUEST_COUNTS: RequestCounts = {
 const COMMAND_BYTES = 1024;
 
 /**
- * The size with which `count` commands of `bytes` in total are counted in the replica's admission control
- * (`LogAdmissionWindow`).
+ * Returns the size that the replica's admission control (`LogAdmissionWindow`) counts for `count` commands, which have
+ * `bytes` in total.
  */
 export function sizeInLog(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
@@ -315,10 +315,11 @@ export class RequestTracker implements RequestCounts {
       const { request } = proposal;
       // Suppose that two proposals were forwarded to the leader, and its leadership transfer was aborted between them.
       // The leader then refused only the first, and the second may be applied already. Submitting the first again would
-      // reverse their order, so it must fail: a barrier guarantees that no earlier proposal is applied after it.
+      // reverse their order, so it must fail. The order matters if the second is a barrier, which guarantees that no
+      // earlier proposal is applied after it.
       const isOvertaken = sequence < this.proposals.lastOrdered;
-      // The remaining commands of a batch may be submitted only if its first commands are known to be applied. That is
-      // unknown after a snapshot has replaced them (see `skipped`).
+      // If only the last commands of a batch are waiting, they may be submitted only if the batch's first commands are
+      // known to be applied. That is unknown after a snapshot has replaced their entries (see `skipped`).
       const mayHaveGap = count < request.count && request.resubmittable === undefined;
       if (isOvertaken || mayHaveGap) request.drop(count, dropError("leaderChanged"));
       else if (raft.leaderId === 0) this.#dropLeaderless(request, count);
@@ -374,7 +375,8 @@ export class RequestTracker implements RequestCounts {
     if (sequence === 0) return;
     this.#probe.readAsked(sequence, nowMs);
     // Read the clock again, because `nowMs` is the start of the engine's current pass. A callback may have requested
-    // this read later in the pass, when the leader's read lease had already ended.
+    // this read later in the pass, when the leader's read lease had already ended. At `nowMs`, that lease would still
+    // seem valid.
     this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
   }
 
@@ -422,7 +424,8 @@ export class RequestTracker implements RequestCounts {
   skipped(): void {
     this.#handed.skipped();
     this.window.forget(0, Number.POSITIVE_INFINITY);
-    // The outcome of the pending proposals may never be known, so later proposals must not wait for it.
+    // The outcome of the pending proposals may never be known. Later proposals wait for those that can be submitted
+    // again, so clear that mark.
     for (const request of this.proposals.open()) request.resubmittable = undefined;
   }
 

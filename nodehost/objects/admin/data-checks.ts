@@ -129,8 +129,8 @@ export class DataChecks {
   }
 
   /**
-   * Migrates the value, and checks the migration: a second run must give the same result, and the next version must not
-   * convert the result again.
+   * Migrates the value, and checks the migration. A second run must give the same result. Also, migrating that result
+   * to the following version, `to + 1`, must leave it unchanged, or the next release would convert it again.
    */
   #migrate<Value>(
     place: StoredItemRef,
@@ -149,8 +149,8 @@ export class DataChecks {
       // version.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
-      // Ignore the error. A `migrate` that throws corrupts nothing, and the rehearsal (this check of stored data) of
-      // the next version reports it.
+      // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when
+      // the stored data is checked against the next version.
     }
     return value;
   }

@@ -130,8 +130,8 @@ export async function checkRecords(page: ImportPage, request: Request): Promise<
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
   if (mode !== undefined) await ensureFeatureLevel(replica, options, FEATURES.commandsOf08);
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
-  // A new shard may not have raised its feature level yet, and would then store a dictionary (an object without a
-  // prototype) as a plain object.
+  // Raise the shard's feature level first. A new shard may not have done so yet, and would then store a dictionary (an
+  // object without a prototype) as a plain object.
   if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
     await ensureFeatureLevel(replica, options);
   if (records.some(hasIfRevision)) {
@@ -146,7 +146,8 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const { replica, machine, options } = request;
   const { records, replace, mode } = page;
   await demandLevelFor(page, request);
-  // Revisions and rules must be read at the same moment, so do not await between these two lines.
+  // The outcomes read the objects' revisions, and the rules must describe the same state of those objects. So do not
+  // await between these two lines.
   const outcomes = records.map((record) => outcomeOf(request, record, replace));
   const rules = mode && outcomes.map((outcome, at) => ruleOf(replica, outcome, records[at], mode));
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
@@ -215,15 +216,16 @@ async function importPage(
   if (rules !== undefined) {
     if (hasCondition && fitting.length === 0) return Uint8Array.of(RecordResult.Skipped);
     const results = await commitWithRules(encodeEntry(timeMs, [...outcomes, marker]), rules, request);
-    // If another attempt of this call came first, its results count.
+    // If another attempt of this call was applied first, return the results that it has stored, not those of this
+    // attempt.
     const first = stored();
     return first === undefined ? results : decodeValue(first.value);
   }
   if (hasCondition) {
     if (fitting.length === 0) return 0;
-    // Store the answer together with the object, not in the separate `marker` outcome. If a command changed the object
-    // first, only the object's outcome would be rejected, and `marker` would still tell a retry that the record was
-    // written.
+    // Store the answer together with the object, not in the separate `marker` outcome, which only carries the answer.
+    // Suppose that a command changed the object first. Then only the object's outcome would be rejected, and the answer
+    // in `marker` would wrongly tell a retry that the record was written.
     const result = await commitImport(
       encodeEntry(
         timeMs,

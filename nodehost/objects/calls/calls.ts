@@ -344,7 +344,8 @@ export class Calls {
   }
 
   /**
-   * True if the query's object has expired. The query is then answered after the expiry is processed, or has failed.
+   * Returns true if the query must not be answered now, because its object has expired. In that case this method takes
+   * over: it answers the query after the expiry is processed, or it fails the query.
    */
   #waits(query: AdmittedCall, batch: Batch, options: CallOptions, arrivedMs: number): boolean {
     const fail = (error: unknown): void => batch.fail(query.position, error);

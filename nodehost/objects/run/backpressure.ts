@@ -43,8 +43,8 @@ export function senderKindOf(task: Task, sentBytes: number): number {
 }
 
 /**
- * Picks the objects and types that have most of these messages, to be closed to new ones. `stops` is the highest
- * `SenderKind` that they refuse.
+ * Picks the objects and types that receive the largest share of `messages`, so that they can be closed to new messages.
+ * `stops` is the highest `SenderKind` that they then refuse.
  */
 export function pickOverloadedTargets(
   messages: Iterable<Message>,

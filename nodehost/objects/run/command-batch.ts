@@ -196,8 +196,8 @@ export class CommandBatch implements MethodTarget {
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
-      // An expiry runs no application code, so it has set no version. Use the version that has built the indexes,
-      // because the outcome must apply whichever version that is.
+      // An expiry runs no application code, so it has set no version. An outcome with an older version than the type's
+      // indexes would be rejected, and an expiry must always apply. So use the version that has built the indexes.
       this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
       const tooLarge = writesState(result) ? this.#change(result) : undefined;

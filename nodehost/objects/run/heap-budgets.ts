@@ -150,7 +150,8 @@ export class HeapBudgets {
     this.#collections = heap.onCollected((liveBytes) => {
       // Do not count the cache of decoded objects, because it shrinks when the memory is needed.
       const neededBytes = liveBytes - this.#cacheBytes();
-      // Clamp at 0, because counted bytes may lie outside the heap, as large arguments do.
+      // The heap that everything else needs is the total minus this kind's bytes. Clamp it at 0, because counted bytes
+      // may lie outside the heap, as large arguments do.
       const available = (kind: ShardBudget): number => usable - Math.max(0, neededBytes - this.#sum(kind));
       Object.assign(this.#availableBytes, byKind(available));
     });
@@ -167,7 +168,8 @@ export class HeapBudgets {
       propose: (bytes: number) => {
         budgets.proposedBytes += bytes;
         this.#proposedBytes += bytes;
-        // These effects have moved from the proposal into the state machine, so add them to its cached sum.
+        // Negative `bytes` mean that these effects have moved from the proposal into the state machine. The cached sum
+        // does not include them yet, so add them to it.
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };

@@ -26,6 +26,7 @@ export interface HeldObject {
   readonly missingPages: number;
 }
 
+/** Reads and writes the rows that a shard stores for imports. The top of this file describes them. */
 export class ImportRows {
   readonly #rows: Table<string>;
   /** Row counts under `heldObjects` and `asks`, cached so that a shard without such rows needs no table lookup. */

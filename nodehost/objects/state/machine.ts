@@ -145,7 +145,10 @@ function byKind(rules: Record<keyof typeof EntryKind, EntryRule>): readonly (Ent
   return table;
 }
 
-/** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
+/**
+ * Observes the local state machine. Its methods run while an entry is applied, so they must only note work for later,
+ * and not do it.
+ */
 export interface MachineListener extends TaskListener {
   onTimer(dueMs: number): void;
   onSent(message: SentMessage): void;
@@ -156,7 +159,7 @@ export interface MachineListener extends TaskListener {
   onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state, or a new feature level has replaced all tasks. */
   onRestored(): void;
-  /** Called when an entry has frozen, thawed, retired or resumed the shard. */
+  /** Called when an entry has frozen, thawed or retired the shard for a split, or has resumed it after a restore. */
   onShardState(): void;
   onClosed(): void;
 }
@@ -166,7 +169,7 @@ const WORK_HEAP_BYTES = 300;
 /**
  * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome. `coldBytes` is added too
  * if the outcome's object had to be decoded or created, because that makes an outcome ten times slower to apply. Higher
- * values would shorten restarts, but cause more snapshots.
+ * values would cause more snapshots, and so shorten restarts.
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
@@ -271,7 +274,7 @@ export abstract class ShardMachine {
     return this.#announced;
   }
 
-  /** The versions that the code of the other replicas has. */
+  /** The object type versions that the other replicas have announced for their code. */
   versionsOfOthers(): Versions[] {
     return [...this.#announced].flatMap(([id, { versions }]) => (id === this.replicaId ? [] : [versions]));
   }
@@ -346,8 +349,8 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Applies the first entry, and further ones until `mustStop` returns true. An entry holds between one and hundreds of
-   * commands, so the host cannot predict how long a batch takes.
+   * Applies the first entry, and further ones until `mustStop` returns true. The check is needed after each entry: an
+   * entry holds between one and hundreds of commands, so the host cannot predict how long a batch takes.
    */
   protected applyEntries(entries: readonly SmEntry[], mustStop?: () => boolean): readonly Result[] {
     const results: Result[] = [];
@@ -606,8 +609,9 @@ export abstract class ShardMachine {
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
-      // A call that was proposed just before the feature level rose has no caller, so it cannot find an answer that is
-      // stored under a caller. Reject the outcome, so that the command runs again.
+      // From the feature "boundAnswers" on, answers are stored under their caller. A call that was proposed just before
+      // the feature level rose has no caller, so it cannot find such an answer. Reject the outcome, so that the command
+      // runs again.
       if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
@@ -731,7 +735,8 @@ export abstract class ShardMachine {
       givenUp: (r) => this.#givenUp.restore(r),
       ...loaders,
     });
-    // A retired shard has no objects. Ignore the tables that its disk may still have after a crash.
+    // A retired shard (the parent of a finished split) has no objects. Ignore the tables that its disk may still have
+    // after a crash.
     this.#restore(head, isRetired(head) ? memoryTables(this.#cache) : tables);
   }
 

@@ -14,9 +14,13 @@
  *   versions, census: version-counts.ts
  *   counters "ids" → the last number given out
  *
- * Invariants: a number is never used again, so rows that wait to be removed are invisible. While a type has indexes,
- * every object that changes gets its entries in the same step, and the others get theirs from the fill. At level 3 an
- * outcome that names other indexes makes the fill of all begin again, and one of an older version does not fit.
+ * Invariants:
+ * - The number of a collection, or of a type's indexes, is never used again. So rows that wait to be removed are
+ *   invisible.
+ * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
+ *   theirs from the index build (the "fill").
+ * - At level 3, an outcome that names other indexes restarts the build of all indexes of its type. An outcome of an
+ *   older version than the indexes does not fit, and is not applied.
  */
 import {
   advanceAppendCounter,

@@ -13,6 +13,7 @@ interface Prefix {
   readonly order: SortedKeys;
 }
 
+/** The in-memory table of a shard's rows. */
 export class RowTable implements Table<string> {
   readonly #prefixes = new Map<string, Prefix>();
   readonly #kind: ValueCodec<string>;

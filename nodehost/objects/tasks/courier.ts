@@ -29,7 +29,7 @@ import type { Inbox } from "./inbox.js";
 const BATCH_BYTES = 256 * 1024;
 /** The interval at which a target shard is asked whether its overloaded objects accept messages again. */
 const PROBE_MS = 500;
-/** The interval at which a courier with pending messages checks whether the key-to-shard map has changed. */
+/** The interval at which an `OutboxSender` with pending messages checks whether the key-to-shard map has changed. */
 const MAP_POLL_MS = 100;
 /**
  * Messages that tasks send may exceed the budget of a target shard's queue by this factor. So pending tasks can still
@@ -37,8 +37,8 @@ const MAP_POLL_MS = 100;
  */
 const TASK_FACTOR = 1.5;
 /**
- * The same kind of factor for replies. It gives replies capacity that asks (messages that expect a reply) cannot use,
- * so that two shards that ask each other can keep answering.
+ * Like `TASK_FACTOR`, but for replies. It is higher, which gives replies capacity that asks (messages that expect a
+ * reply) cannot use. So two shards that ask each other can keep answering.
  */
 const REPLY_FACTOR = 2;
 /**
@@ -125,8 +125,8 @@ export class OutboxSender {
   }
 
   /**
-   * How full the outbox is, as a fraction of the budget for messages from calls: the higher of the values for the
-   * fullest target shard and for the whole outbox.
+   * How full the outbox is, as a fraction of the budget for messages from calls. It is the higher of two values: how
+   * full the fullest queue for one target shard is, and how full the whole outbox is.
    */
   get fullness(): number {
     const { bytes } = this.#replica.machine.outbox;

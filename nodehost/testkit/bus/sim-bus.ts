@@ -305,8 +305,8 @@ export class SimBroker {
   }
 
   /**
-   * Returns true with this probability. It only draws a random number if the rate is above 0. So disabling a fault does
-   * not change the other random decisions.
+   * Returns true with this probability. It only draws a random number if the rate is above 0. So a disabled fault uses
+   * up no random numbers, and has no influence on the other random decisions.
    */
   #chance(rate: number): boolean {
     return rate > 0 && this.#env.random.next() < rate;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Files, readWhole } from "../../../shared/files/port.js";
 
-/** An implementation, and a directory for the tests. */
+/** An implementation of `Files`, and a directory for the tests. */
 export interface FilesUnderTest {
   readonly files: Files;
   /** An existing, empty directory. */

@@ -3,8 +3,8 @@
  * itself shows that only after 10 to 20 s, so the client pings a host that sends nothing while an answer is expected.
  * On a slow link the ping waits behind large messages, so traffic also counts as a sign of life.
  *
- * A host that misses a ping while its kernel still accepts connections is blocked. This file only observes, and fate.ts
- * decides what happens to the calls.
+ * A host is called "blocked" if it misses a ping while its kernel still accepts connections. This file only observes,
+ * and fate.ts decides what happens to the calls.
  *
  * Invariant: a pause of the client's process never makes a host count as silent. That is why silence is measured by
  * counting timer ticks, and not in elapsed time: no ticks fire during a pause.
@@ -100,7 +100,8 @@ export class Liveness {
       isSilent: this.#isSilent && this.#onSilent !== undefined,
       blockedFromMs: this.#blockedFromMs,
       blockedToMs: this.#blockedToMs,
-      // After a pause, other timers may fire before the tick that records it.
+      // `pausedMs` is when a pause of this process was last noticed. After a pause, other timers may fire before the
+      // tick that records it, so an overdue tick counts as a pause that ends now.
       pausedMs: this.#isTickLate(nowMs) ? nowMs : this.#pausedMs,
     };
   }

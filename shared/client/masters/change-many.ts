@@ -30,8 +30,8 @@ export interface ChangedShard {
 const AT_ONCE = 8;
 
 /**
- * Applies `request` to every selected shard, ignoring its `shardId` and `revision`. Throws DL_ERR_SHARD_NOT_FOUND if no
- * shard matches.
+ * Applies `request` to every selected shard. The fields `shardId` and `revision` of the request are ignored. Throws
+ * DL_ERR_SHARD_NOT_FOUND if no shard matches.
  */
 export async function changeShards(
   ask: MastersCaller,

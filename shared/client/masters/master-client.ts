@@ -206,7 +206,10 @@ export class MasterClient {
     return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await resolveShardRef(ask, shard) }));
   }
 
-  /** Resolves the name of a shard to its id. Rejects with DL_ERR_SHARD_NOT_FOUND; an id is not looked up. */
+  /**
+   * Resolves the name of a shard to its id. Rejects with DL_ERR_SHARD_NOT_FOUND. If `shard` is an id already, it is
+   * returned without asking the masters.
+   */
   async shardId(shard: ShardRef, options?: ClientCallOptions): Promise<ShardId> {
     return await resolveShardRef(this.#link.ask(options), shard);
   }

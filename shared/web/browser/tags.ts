@@ -1,4 +1,7 @@
-/** The first byte of each encoded value. Bundlers inline the constants of a file without imports, which saves bytes. */
+/**
+ * The tags in this file are the first byte of each encoded value. The file has no imports, because bundlers then inline
+ * its constants, which saves bytes.
+ */
 export const UNDEFINED = 0;
 export const NULL = 1;
 export const FALSE = 2;
@@ -16,5 +19,6 @@ export const OBJECT = 13;
 export const MAP = 14;
 export const SET = 15;
 export const DICTIONARY = 16;
+/** Marks a missing element of a sparse array. */
 export const HOLE = 17;
 export const DATE = 18;

@@ -16,8 +16,8 @@ export interface SubscriptionConnection {
 export class ServerSubscription {
   readonly id: number;
   /**
-   * Call this function to stop the replies until `authorize` has passed again. It is set only while a watch on the
-   * hosts supplies the replies.
+   * Call this function to stop the replies until `authorize` has passed again. It is set only while the replies come
+   * from a watch that this server has opened on the hosts.
    */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: SubscriptionConnection;
