@@ -28,7 +28,10 @@ type Of<K extends SplitCommand["kind"]> = Extract<SplitCommand, { readonly kind:
 const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => {
   return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
 });
-/** Higher split ids are refused, so that one wrong report cannot exhaust the counter of operation ids. */
+/**
+ * Higher split ids are refused. A split id is also an operation id, so one wrong report of a split could otherwise
+ * exhaust the counter of operation ids.
+ */
 const SPLIT_ID_MAX = 2 ** 48;
 
 export function applySplitCommand(state: MasterState, c: SplitCommand): CommandResult {

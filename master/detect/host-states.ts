@@ -4,6 +4,7 @@
  */
 import type { HostState } from "./types.js";
 
+/** The properties of one host state. `HOST_STATES` has them for each state. */
 export interface HostStateTraits {
   /**
    * The host runs its replicas as usual. Serving states differ only in whether the host may get new replicas and

@@ -9,8 +9,8 @@ const STEP_MS = 30_000;
 const STEPS = 120;
 
 /**
- * One host's load over time. Each curve has one value per `stepMs`, oldest first. Null if the host did not report, or
- * does not measure the value.
+ * One host's load over time. Each curve has one value per `stepMs`, oldest first. A value is null if the host did not
+ * report in that step, or does not measure the value.
  */
 export interface LoadCurves {
   readonly stepMs: number;

@@ -18,6 +18,7 @@ export interface RoundTrip {
 
 const NOT_MEASURED: RoundTrip = { roundTripMicros: 0, reports: 0, shortest: Number.POSITIVE_INFINITY };
 
+/** Adds the measurement in a host's report to the record `last`, and returns the new record. */
 export function updateRoundTrip({ roundTripMicros: micros = 0 }: PeerContact, last = NOT_MEASURED): RoundTrip {
   if (micros === 0) return last;
   const [reports, shortest] = [last.reports + 1, Math.min(last.shortest, micros)];

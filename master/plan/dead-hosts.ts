@@ -61,8 +61,8 @@ function isOrdinaryTime({ view, restraints, hosts }: PlanContext): boolean {
 }
 
 /**
- * Returns the hosts that open operations refer to. An operation may still be open after it has removed a host's last
- * member.
+ * Returns the hosts that open operations refer to. Such a host is kept even if it is empty, because an operation may
+ * still be open after it has removed the host's last member.
  */
 function hostsInOperations({ db }: PlanView): ReadonlySet<HostId> {
   const targets = [...db.operations.values()].flatMap(({ steps }) => steps.flatMap((step) => step.targets));

@@ -114,7 +114,8 @@ export class DirtyShards {
       // If many hosts change at once, a list of all their shards would cost more than checking everything.
       this.#all ||= isMany(this.#open.size, db);
       if (this.#all) continue;
-      // This includes shards of which the host only stores data, because that data may have to be removed.
+      // `shardsOn` includes shards for which the host stores data but runs no replica, because that data may have to be
+      // removed.
       for (const shardId of reports.shardsOn(hostId)) this.#open.add(shardId);
     }
   }

@@ -216,7 +216,9 @@ export interface ShardStatus {
   readonly lacks?: readonly ResourceName[];
 }
 
-/** The entry in the repair queue of a shard that needs an operation, but has not been able to open it yet. */
+/**
+ * An entry in the repair queue. It belongs to a shard that needs an operation, but has not been able to open it yet.
+ */
 export interface RepairQueueEntry {
   readonly sinceMs: number;
   /**

@@ -254,8 +254,8 @@ export type SplitObstacle =
   | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
   /**
    * The split would pause the shard for so long that an operator must consent. For `longPause`, the operator repeats
-   * the request with `--allow-pause`. For `oversized`, in a keyspace with `auto`, the operator splits the shard
-   * manually.
+   * the request with `--allow-pause`. `oversized` is for a keyspace with `--shards auto`, where no operator has
+   * requested the split: the operator splits the shard manually.
    */
   | Case<"longPause" | "oversized", { shardId: ShardId; pauseMs: number }>
   | Case<"restrained", { restraints: readonly PlanningRestriction[] }>

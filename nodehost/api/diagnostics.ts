@@ -9,8 +9,8 @@ import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { HostEvent, RequestCode, RequestKind, RequestState } from "../engine/index.js";
 
 /**
- * Message of the channels `drumline:propose`, `drumline:read` and `drumline:snapshot`; `drumline:request` has all other
- * requests.
+ * The message that is published for a settled request on the channels `drumline:propose`, `drumline:read` and
+ * `drumline:snapshot`. All other kinds of requests are published on `drumline:request`.
  */
 export interface RequestTrace {
   readonly kind: RequestKind;
@@ -45,7 +45,7 @@ export function traceRequest(request: RequestState, now: () => TimeMs): void {
   });
 }
 
-/** `drumline:event` publishes the same events as `HostListeners`. */
+/** Publishes an event on the channel `drumline:event`, which has the same events as `HostListeners`. */
 export function traceEvent(event: HostEvent): void {
   if (EVENTS.hasSubscribers) EVENTS.publish(event);
 }

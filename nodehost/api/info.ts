@@ -147,8 +147,9 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
 
 /**
  * Returns the silent peers for a report to the masters. Besides the peers that have been silent for `overMs`, it
- * includes those that have been silent for an election timeout, so that the masters can add up short outages. That
- * timeout counts from the last stall of this process, because such a stall is no evidence against a peer.
+ * includes those that have been silent for an election timeout, so that the masters can add up short outages. If this
+ * process has stalled since it last heard a peer, that timeout counts from the stall, because such a stall is no
+ * evidence against the peer.
  */
 export function silentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {

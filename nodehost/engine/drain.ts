@@ -11,6 +11,7 @@ import { RequestState } from "./requests/requests.js";
 
 const CONCURRENT_TRANSFERS = 64;
 
+/** The parts of the engine that a `Drain` needs. */
 export interface DrainPorts {
   readonly now: () => TimeMs;
   /** Times out the request at its deadline. */

@@ -293,8 +293,9 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
 }
 
 /**
- * Connects a replica's state machine and log reader to the replica. Both are created before the replica, and call
- * nothing until it exists. This is one object without closures, because a host has tens of thousands of replicas.
+ * Connects a replica's state machine and log reader to the replica. The state machine and the log reader are created
+ * before the replica, and call nothing until it exists. This is one object without closures, which saves memory,
+ * because a host has tens of thousands of replicas.
  */
 class ReplicaLink implements RsmSink, LogReadListener {
   /** Set once, when the replica is created. */

@@ -402,8 +402,9 @@ class CallStream implements BlockStream {
 
   #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
-    // A window (limit on open calls) below the usual minimum is sent to the client, but not enforced, because the
-    // window can shrink abruptly while a burst of calls is already in flight.
+    // If the window (limit on open calls) is below the usual minimum, the client is told the small window, but the
+    // limit that is enforced is the stream's share of that minimum. The reason is that the window can shrink abruptly
+    // while a burst of calls is already in flight.
     const enforced = Math.ceil(windowCalls * Math.max(1, WINDOW_CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };
@@ -414,8 +415,8 @@ class CallStream implements BlockStream {
   }
 
   /**
-   * The duplex buffers 16 messages of any size, so their bytes count against the memory limit until they have left this
-   * process.
+   * Counts the bytes of written messages against the memory limit until they have left this process. The duplex does
+   * not bound these bytes itself: it buffers 16 messages of any size.
    */
   #countUnsent(bytes: number): void {
     this.#unsentBytes += bytes;

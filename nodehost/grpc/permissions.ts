@@ -25,7 +25,7 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   askHost: "operate",
   markState: "operate",
   requestLeaderTransfer: "operate",
-  // Writes to any path on the host's machine that the caller chooses.
+  // These write to any path on the host's machine that the caller chooses.
   requestSnapshot: "admin",
   exportPinned: "admin",
   // Needs "admin" because it releases the shard's previous pinned (captured) state, which may belong to a backup in

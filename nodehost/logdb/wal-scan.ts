@@ -47,7 +47,10 @@ export interface LastFrame {
   readonly restored: () => Uint8Array;
 }
 
-/** A part of the WAL without good frames, until it is known whether it is torn, lost or unused. */
+/**
+ * A part of the WAL without good frames. The scanner keeps this record until it knows whether that part is a torn
+ * write, lost data or unused space.
+ */
 interface Gap {
   readonly where: string;
   /** Damaged frames in it that still have a readable header, by sequence. */
@@ -173,7 +176,10 @@ export class WalScanner {
     this.#gap = undefined;
   }
 
-  /** True if all frames in the gap have been identified. Then a missing segment in it had no frames. */
+  /**
+   * True if every frame in the gap has been identified by its header. In that case a segment that is missing within the
+   * gap cannot have held any frames.
+   */
   #exact(gap: Gap, sequence: number): boolean {
     return this.#started && gap.named.size === sequence - 1 - this.#last;
   }

@@ -272,7 +272,8 @@ export class WalWriter {
       this.#pieceBytes = roundUpToWalBlock(Math.max(PIECE_BYTES_MIN, safeBytes));
       from += piece.length;
     }
-    // The write exceeded its deadline: the callers have been told that it failed, and that must stay true.
+    // A writer that was stopped meanwhile, as when the write exceeded its deadline, must not report success: the
+    // callers have been told that the write failed, and that must stay true.
     if (this.#stopped) throw new Error("the log has failed");
     this.#lastWriteMs = this.#env.now();
     this.#tookMs += this.#lastWriteMs - sinceMs;

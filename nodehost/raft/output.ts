@@ -1,6 +1,7 @@
 /**
- * Collects everything that happened since the last output. All messages in an output can be sent immediately: votes and
- * acknowledgements are created from durable state only, and messages of a new term have waited in send.ts.
+ * Collects everything that happened since the last output. All messages in an output can be sent immediately, without
+ * waiting for the disk: votes and acknowledgements are created from durable state only, and send.ts has held back the
+ * messages of a new term until that term was durable.
  */
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
@@ -39,6 +40,7 @@ export function takeMessages(s: RaftState): readonly Message[] {
   return messages;
 }
 
+/** Collects everything that happened since the last output, and returns it. */
 export function takeOutput(s: RaftState): Output {
   sendDurableResponses(s);
   startReadRound(s);

@@ -73,6 +73,9 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
   return undefined;
 }
 
+/**
+ * Handles a proposal that another member has forwarded to this leader: appends or refuses it, unless it is a duplicate.
+ */
 export function handlePropose(s: RaftState, m: ProposeMessage): void {
   if (!isNew(s, s.forwardedSeen, m)) return;
   const refusal = appendOrRefuse(s, m.body);
@@ -80,9 +83,9 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
 }
 
 /**
- * Handles a forwarded proposal that arrives after the term in which this replica was leader. If the proposal is new, it
- * was not appended and never will be. So it is refused, and the client can retry immediately. If the same proposal
- * already arrived during that term, its outcome is unknown, and it is not answered.
+ * Handles a forwarded proposal that arrives after the term in which this replica was leader. A proposal that this
+ * replica has not seen before was not appended and never will be. So it is refused, and the client can retry
+ * immediately. If the same proposal already arrived during that term, its outcome is unknown, and it is not answered.
  */
 export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");

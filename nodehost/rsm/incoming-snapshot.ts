@@ -15,7 +15,10 @@ import type { SnapshotParser } from "./snapshot-parser.js";
 /** The options of an `IncomingSnapshot`. */
 export interface IncomingSnapshotOptions {
   readonly files: Files;
-  /** Exists, and is empty or contains the partial files of an earlier transfer of the same stream. */
+  /**
+   * This directory must exist. It is either empty, or contains the partial files of an earlier transfer of the same
+   * stream.
+   */
   readonly directory: string;
   readonly fileName: string;
   readonly crc32: Crc32;

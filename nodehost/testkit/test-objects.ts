@@ -113,8 +113,9 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
   /**
-   * Resolves when the replica has taken over as leader. Calls wait for this. If the replica found an overdue alarm
-   * while taking over, it would suspect that alarm of having caused a crash, and pause.
+   * Resolves when the replica has taken over as leader. Calls wait for this, so that none can set an alarm earlier. If
+   * the replica found an overdue alarm while taking over, it would suspect that alarm of having caused a crash, and
+   * pause.
    */
   readonly #started = nextTurn();
   #nowMs: number;

@@ -19,8 +19,8 @@ export const FRAME_HEADER_BYTES = 20;
 export const WIRE_VERSION_MIN = 2;
 export const WIRE_VERSION_MAX = 4;
 /**
- * The version byte in a frame header, the same in all wire versions so far. The bodies of Hello, Accept and Refuse
- * never change.
+ * The version byte in a frame header, the same in all wire versions so far. The bodies of the handshake frames (Hello,
+ * Accept and Refuse) never change, so that hosts of all versions can read them.
  */
 const FRAME_VERSION = 1;
 /** An incomplete frame below this size is copied, so that it does not keep a whole socket chunk in memory. */
@@ -131,7 +131,10 @@ export class FrameReader {
     this.#maxBytes = maxBytes;
   }
 
-  /** Joins split frames in this shared buffer. From now on, a frame's bytes are valid only during `onFrame`. */
+  /**
+   * Makes this reader use the shared `buffer` to join frames that arrive in several chunks. From now on, a frame's
+   * bytes are valid only during `onFrame`.
+   */
   joinIn(buffer: JoinBuffer): void {
     this.#joinBuffer = buffer;
   }

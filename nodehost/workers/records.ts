@@ -26,7 +26,10 @@ export function packResults(results: readonly Result[]): Uint8Array {
   return pack(results, (result) => result.value, dataOf);
 }
 
-/** The inverse of `packResults`. `data` is copied, because each result may be kept for a long time. */
+/**
+ * The inverse of `packResults`. `data` is copied, because each result may be kept for a long time, and a view would
+ * keep all of `packed` in memory.
+ */
 export function unpackResults(packed: Uint8Array): Result[] {
   return unpack(packed, (value, data) => (data === undefined ? { value } : { value, data: new Uint8Array(data) }));
 }

@@ -5,7 +5,10 @@
 import { OpError } from "../errors.js";
 import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
 
-/** An instance's connection to its parent process, together with the parent's start message. */
+/**
+ * The connection of an instance (one of several processes of a program on this machine) to its parent process, together
+ * with the parent's start message.
+ */
 export interface Parent extends StartMessage {
   /** The numbers of the instances on this machine that are not ready. */
   readonly notReady: readonly number[];

@@ -45,7 +45,7 @@ export interface RemovedObject {
   readonly removed: true;
 }
 
-/** An object that exists. */
+/** An item of the change feed for an object that exists, as opposed to a `RemovedObject`. */
 export interface ChangedObject<State = unknown, Collections = unknown> {
   readonly type: string;
   readonly key: string;

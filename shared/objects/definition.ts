@@ -280,7 +280,9 @@ export interface AuthorizeContext<State> {
   readonly state: State;
 }
 
-/** A type of object, as `defineObject` returns it. Its argument needs only `initial` and `commands`. */
+/**
+ * A type of object, as `defineObject` returns it. The argument of `defineObject` needs only `initial` and `commands`.
+ */
 export interface ObjectDefinition<
   State extends object = object,
   Commands = Methods<never>,
@@ -317,7 +319,10 @@ export interface ObjectDefinition<
   readonly internal?: readonly Internal[];
 }
 
-/** The arguments that a caller gives to the method `M` of this name. */
+/**
+ * The arguments that a caller passes to the method called `Name`, whose function type is `M`. They follow from the
+ * method's schemas if the definition has any for it, and otherwise from the parameters of `M`.
+ */
 export type CallArguments<Definition, Name, M> =
   Definition extends ObjectDefinition<object, unknown, unknown, infer Args>
     ? Name extends keyof Args
@@ -493,7 +498,10 @@ export type Reply<Value = unknown> =
   | { readonly value: Value; readonly refusal?: undefined; readonly data?: undefined }
   | { readonly value?: undefined; readonly refusal: string; readonly data: Readonly<Record<string, unknown>> };
 
-/** The request that a reply answers: the third argument of the command that `ask` names. */
+/**
+ * The request that a reply answers. The command that receives the reply gets it as its third argument, after the
+ * context and the {@link Reply}.
+ */
 export interface Asked<Args extends readonly unknown[] = readonly unknown[]> {
   /** Key of the object that was asked. */
   readonly key: string;

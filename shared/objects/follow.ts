@@ -1,6 +1,7 @@
 /**
- * Implements `follow`: watches the last key of a collection, and fetches the rows up to that key in pages. The client
- * keeps the position, not a host, so a lost connection or a watch that skips values neither loses nor repeats a row.
+ * Implements `follow`: watches the last key of a collection, and fetches the rows up to that key in pages. The position
+ * is kept by the client and not by a host, so a lost connection or a watch that skips values neither loses nor repeats
+ * a row.
  */
 
 import { OpError } from "../errors.js";
@@ -236,8 +237,8 @@ function adopt(
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // The reader is past the collection's last key. That key decreases only if the object was removed and created again,
-  // or if the shard was restored from a backup. In both cases the reader must start over.
+  // Check whether the reader is past the collection's last key. That key decreases only if the object was removed and
+  // created again, or if the shard was restored from a backup. In both cases the reader must start over.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

@@ -16,7 +16,7 @@ import type { OverloadMeter } from "./overload-meter.js";
 
 const SAMPLE_MS = 100;
 const SAMPLES = 3;
-/** A shorter wait is normal batching, and never a reason to reject a call. */
+/** A wait shorter than this is normal batching, and never a reason to reject a call. */
 const WAIT_MIN_MS = 50;
 /**
  * Unless the queue is already shedding load, it rejects a new call only if recent calls have waited for this fraction

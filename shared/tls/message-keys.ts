@@ -10,6 +10,7 @@ import { HOST_KEY_USAGES } from "./identity.js";
 import { certificatesOf, chainOf, type TlsMaterial } from "./material.js";
 import type { WatchEnv } from "./watched.js";
 
+/** The signature of a message, with the certificates that are needed to verify it. */
 export interface Signature {
   /** The signer's certificate, followed by any intermediate certificates, in DER encoding. */
   readonly certificates: readonly Uint8Array[];

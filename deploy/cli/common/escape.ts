@@ -2,7 +2,7 @@
 
 export { escapeControlChars } from "../../../shared/text/escape.js";
 
-/** Quotes a text where a shell needs it, for commands that people copy. */
+/** Quotes a string if a shell would need that. It is used for commands that people copy into a shell. */
 export function shellWord(text: string): string {
   return /^[\w./:=@%+,-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -104,7 +104,7 @@ export async function moveMaster(directory: string, port: number): Promise<void>
 
 /**
  * Confirms the lineage after the master's address has changed. To the master, that change looks like a recovery, which
- * must be confirmed. Nothing is lost, because it is the only master.
+ * must be confirmed. Confirming loses nothing, because `drumline dev` has only this one master.
  */
 export async function confirmMove(masters: MasterClient): Promise<void> {
   const { deploymentId, lineage } = await masters.confirmRecovery({ dryRun: true });

@@ -73,7 +73,8 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
   const awaitsTurn =
     follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
-  // Under overload, a member may keep storing entries and still fall behind the clients. That is not its fault.
+  // Under overload, a member may keep storing entries and still fall behind, because clients write even faster. That is
+  // not its fault.
   const isOutpaced =
     follower.step === undefined &&
     match > (last?.match ?? 0) &&
@@ -174,7 +175,7 @@ export function checkProgress(
   const othersPerSecond = speedElsewhere(ctx, hostId);
   const far = FAR * GROWTH ** (shard.failure?.count ?? 0);
   const isSlow = far * Math.max(bytesPerSecond, speedTo(ctx, hostId)) < othersPerSecond;
-  // A slow transfer that is nearly done still finishes sooner than a new one.
+  // A slow transfer that is nearly done still finishes sooner than a new one, so give up on it only if much is left.
   const leftMs = (1_000 * (sizeBytes - doneBytes)) / bytesPerSecond;
   const isWorthIt = leftMs > limitMs + (1_000 * FAR * sizeBytes) / othersPerSecond;
   if (!isSlow || !isWorthIt || isSenderSlow(ctx, follower, othersPerSecond / far)) return undefined;
@@ -224,7 +225,10 @@ function speedTo(ctx: PlanContext, hostId: HostId): number {
   );
 }
 
-/** The best speed of transfers to other hosts. A short transfer only gives a lower bound of a host's speed. */
+/**
+ * The best speed of transfers to other hosts. A short transfer only gives a lower bound of a host's speed, so the
+ * assumed speed also counts until a long transfer has been measured.
+ */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
   const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);
   const speeds = [...samples, ...ctx.additions.streams.filter(({ to }) => to !== hostId)].map(

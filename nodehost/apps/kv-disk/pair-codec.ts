@@ -1,9 +1,9 @@
 /**
- * Encoding of a kv-disk table in LMDB (layout: pair-table.ts). The hash of a pair covers key and value, so it is the
- * checksum of both.
+ * Encoding of a kv-disk table in LMDB (layout: pair-table.ts). The hash of a pair covers its key and its value, so it
+ * also serves as their checksum.
  *
- * Invariant: damaged data is never returned, but reported as DL_ERR_LOGDB_CORRUPT with the file, and the key if it is a
- * pair.
+ * Invariant: damaged data is never returned, but reported as DL_ERR_LOGDB_CORRUPT. The error names the file, and also
+ * the key if the damaged record is a pair.
  */
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";

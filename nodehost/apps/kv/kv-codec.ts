@@ -66,7 +66,7 @@ export interface KvPage {
   readonly more: boolean;
 }
 
-/** A decoded answer of `lookup`. */
+/** The decoded answer to a `KvQuery`, as the state machine's `lookup` gives it. */
 export interface KvAnswer {
   readonly found: boolean;
   readonly bytes: Uint8Array;

@@ -29,8 +29,9 @@ export interface WatchedReplica extends ReplicaKey {
 /** One period in which a replica is quiesced. */
 export interface QuiescedPeriod {
   /**
-   * Where the replica is registered, so that it can be removed there when it wakes. `hosts` are the hosts that list it
-   * in their `led` or `followed` set. `links` are the targets of the members that were silent when the shard quiesced.
+   * Where the replica is registered, so that it can be removed there when it wakes. `hosts` are the `KnownHost` records
+   * that list it in their `led` or `followed` set. `links` are the targets of the members that were silent when the
+   * shard quiesced.
    */
   hosts: readonly KnownHost[];
   links: readonly MemberTarget[];
@@ -149,7 +150,10 @@ export class HostTable {
     return this.#links.get(target);
   }
 
-  /** Adds or removes a replica with a member at `target`. */
+  /**
+   * Updates the counts of `target` when a replica here gains (`members` is 1) or loses (-1) a member at that target.
+   * `wanting` is true if that replica may quiesce.
+   */
   count(target: Target, members: 1 | -1, wanting: boolean): void {
     let link = this.#links.get(target);
     if (link === undefined) {

@@ -228,6 +228,7 @@ export class RequestTracker implements RequestCounts {
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
     if (!isQueueFull && size + commands.length <= LIMITS.pendingRequestsMax) return undefined;
     // Rejections by a stalled or slow replica do not count as overload, because the masters must replace that replica.
+    // They would excuse its slowness if its host reported an overload.
     if (this.#owner.trouble === undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
     return new OpError("DL_ERR_SYSTEM_BUSY", isQueueFull ? "the queue is full" : `${size} requests are open`);
   }
@@ -450,8 +451,8 @@ export class RequestTracker implements RequestCounts {
       reads.drop(firstKey.sequence, error, isLeaderChange);
       if (isLeaderChange && reads.queued > 0) this.#areReadsWaiting = true;
     } else if (reason === "transferring" || reason === "leaderChanged") {
-      // A refusal can arrive after the next leader is known. Only a refusal from the current term shows that this leader is
-      // transferring.
+      // A refusal can arrive after the next leader is known. Only the refusal of a proposal from the current term shows
+      // that the current leader is transferring its leadership.
       const term = this.#handed.termOf(firstKey.sequence);
       if (term === this.#owner.raft.term && this.#owner.raft.role !== "leader")
         this.#remoteTransfer = { term, endMs: nowMs + this.#owner.electionTimeoutMs };

@@ -144,9 +144,9 @@ export class DataChecks {
     try {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
-      // A `migrate` with one step per version, or one that checks `from`, leaves a value of the current version
-      // unchanged. So pretend that `old` has the current version. If `migrate` drops data even then, it ignores the
-      // version.
+      // The migration has dropped data, which may be intended. To find out, migrate `old` again as if it had the
+      // current version. A `migrate` with one step per version, or one that checks `from`, then leaves it unchanged. If
+      // `migrate` drops the data even then, it ignores the version.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
       // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when

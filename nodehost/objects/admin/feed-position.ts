@@ -13,16 +13,21 @@ import { invalid } from "../../../shared/input/arguments.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "../state/change-log.js";
 
-/** The last object that the initial listing has delivered. */
+/**
+ * The last object that the initial listing has delivered. A change feed that starts without a cursor begins with this
+ * listing of all existing objects.
+ */
 export interface ListingPosition {
   readonly type: string;
   readonly key: string;
-  /** If the object is not complete: the collection at which to continue, or "" for its timers. */
+  /** If the object was delivered only in part: the collection at which to continue, or "" for its timers. */
   readonly part?: string | undefined;
   readonly afterKey?: string | undefined;
 }
 
-/** How far a reader of the change feed has got, in the change log and in the initial listing. */
+/**
+ * How far a reader of the change feed has got, in the change log and in the initial listing of all existing objects.
+ */
 export interface FeedProgress {
   /** Offset of the next item. */
   readonly offset: number;

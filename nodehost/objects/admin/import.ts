@@ -337,7 +337,8 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 /**
  * Builds the rows and index values of an imported object, which replace all that it had. If an index function fails,
  * the record is normally rejected. The exception is a record with a version: it comes from an export, and the function
- * may already have failed on it there. Such an object is left out of the index again.
+ * may already have failed on the object in the exported keyspace. Such an object is imported, and left out of the index
+ * again.
  */
 function dataOf(
   { replica: { machine }, application }: Request,
@@ -364,8 +365,8 @@ function dataOf(
 }
 
 /**
- * Adds further timers to an object that an import has written with its first page of timers. Without a key, it only
- * validates them.
+ * Adds further timers to an object. The import has already written the object, together with its first page of timers.
+ * Without `key`, this only validates the timers.
  */
 export async function setTimers(
   { type, key, timers, missingPages }: Operations["setTimers"][0],

@@ -173,7 +173,8 @@ export class Calls {
   async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {
     const { admission, splitCalls } = this.#parts;
     if (!isOperationCall(call)) return await splitCalls.forward(call, call.key, options);
-    // The sender's role was not checked, and the child would run the call as an operation sent by this host.
+    // Without `mayOperate`, the sender's role was not checked. Do not forward such a call: the child shard would run it
+    // as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
     const { key }: { key?: unknown } = Object(operationSpec(call.name)?.parse(call.args));
     if (typeof key !== "string") throw splitRefusalError(this.#replica);

@@ -27,8 +27,8 @@ export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, R
 const CLOSED_OBJECTS_MAX = 16;
 const OBJECT_SHARE = 1 / 128;
 /**
- * A whole type is closed to new messages if those of its objects that are not closed individually together use more
- * than this fraction of the budget.
+ * A whole type is closed to new messages if its remaining objects together use more than this fraction of the budget.
+ * The remaining objects are those that are not closed individually.
  */
 const TYPE_SHARE = 1 / 4;
 

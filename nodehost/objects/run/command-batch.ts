@@ -321,8 +321,8 @@ export function hasFailed({ kind }: Answer): boolean {
 }
 
 /**
- * Runs a task in the batch, and replies if it is an ask (a message that expects a reply). If it must wait for capacity,
- * nothing is recorded.
+ * Runs a task in the batch, and replies if it is an ask (a message that expects a reply). If the task must wait for
+ * capacity, nothing is recorded, and the result is a `Backpressure` callback instead of an answer.
  */
 export function runTask(
   task: Task,
@@ -375,8 +375,10 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
 }
 
 /**
- * True if the task delivers an effect's result that may be discarded without a handler. `done` and `failed` are
- * optional. Also, an effect that the module no longer defines must not fail again once an operator has dropped it.
+ * True if the task delivers an effect's result, and that result may be discarded if the module has no handler for it.
+ * There are two cases:
+ * - The module defines the effect. Its handlers `done` and `failed` are optional.
+ * - An operator has dropped the effect. It must not fail again then, even if the module no longer defines it.
  */
 export function isDiscardableResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;

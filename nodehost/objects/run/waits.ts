@@ -10,6 +10,7 @@ import { CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 /** Ends one wait: it rejects with `code` if that is given, and resolves otherwise. */
 type End = (code?: ErrorCode) => void;
 
+/** Suspends calls until a named event occurs, enforces their timeouts, and limits their number. */
 export class WaitingCalls {
   readonly #env: ReplicaPort["env"];
   readonly #busyText: string;

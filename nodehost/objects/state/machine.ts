@@ -173,7 +173,10 @@ const WORK_HEAP_BYTES = 300;
  */
 const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
 
-/** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
+/**
+ * The state machine of an object shard, with all its logic. Subclasses only decide whether its tables are in memory or
+ * on disk.
+ */
 export abstract class ShardMachine {
   readonly [HOLDS_OBJECTS] = true;
   readonly pieceBytes = PIECE_BYTES;

@@ -1,10 +1,10 @@
 /**
  * Applies the changes of draft.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
- * object. It handles only changes that replace existing fields and elements. An encoded state is a string with one
- * character per byte.
+ * object (one whose decoded state is not cached). It handles only changes that replace existing fields and elements. An
+ * encoded state is a string with one character per byte.
  *
- * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between the
- * two by the content of its own cache, so any difference would make replicas diverge.
+ * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between
+ * patching and `readChanges` by the content of its own cache, so any difference would make replicas diverge.
  */
 import { EXACT, encodeWith, Tag, ValueReader } from "../../../shared/objects/value.js";
 import { latin1Of } from "../table/port.js";
@@ -75,7 +75,8 @@ class Patch {
     this.#skipValue();
     if (op === Op.Set) {
       // Decode and encode the value instead of copying its bytes, because the command's proxy may have listed integer
-      // keys in another order than a decoded object has.
+      // keys in another order than a decoded object has. The result must match, byte for byte, that of a replica which
+      // decodes the state.
       const value = encodeWith(this.#changes.value(), "state", EXACT);
       this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
       this.#copied = this.#old.offset;

@@ -63,7 +63,11 @@ import {
 import { TIMERS, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
 
-/** Limits on the rows that one entry removes. All replicas must apply an entry alike, so these must never change. */
+/**
+ * Limits on the rows that one entry removes. A sweep of garbage removes at most `SWEPT_ROWS`. A discarded collection is
+ * removed immediately if it has at most `ROWS_REMOVED_AT_ONCE` rows, and otherwise becomes garbage. All replicas must
+ * apply an entry alike, so these must never change.
+ */
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
@@ -118,10 +122,16 @@ export interface DataListener {
   onDeclared(type: string, version: number): void;
   /** Called when there are indexes to build, or rows to remove now or later. */
   onMaintenanceDue(): void;
-  /** Called when the object with this incarnation was removed or replaced. */
+  /**
+   * Called when the object with this incarnation was removed or replaced. An object's incarnation is an id that changes
+   * if the object is removed and created again (stored-object.ts).
+   */
   onEnded(incarnation: number): void;
 }
 
+/**
+ * The objects, collections and indexes of a shard, stored in its two tables. The top of this file describes the layout.
+ */
 export class ShardData {
   readonly tables: Tables;
   readonly timers: TimerRows;
@@ -133,7 +143,10 @@ export class ShardData {
   readonly #listener: DataListener;
   /** The decoded rows under the prefix `indexes`, by object type. */
   readonly #indexes = new Map<string, LegacyIndexState>();
-  /** True once the shard has reached feature level 4, from which on it tracks the versions of objects and rows. */
+  /**
+   * True once the shard has reached feature level 4. From that level on, the shard tracks the versions of objects and
+   * rows.
+   */
   #keepsVersions: boolean;
 
   constructor(tables: Tables, listener: DataListener, keepsVersions = false) {
@@ -241,7 +254,10 @@ export class ShardData {
     return (data?.collections ?? []).every(({ staged }) => !staged || this.staged(staged.id)?.parts === staged.parts);
   }
 
-  /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `refs` yet. */
+  /**
+   * Stores the next revision of an object, and applies the changes of its rows. `after` has no `refs` (references to
+   * its collections, index entries and incarnation) yet; this method adds them.
+   */
   put(
     before: StoredObject | undefined,
     after: StoredObject,

@@ -97,6 +97,7 @@ export interface DiskTableBacking {
   readonly cache: SlotCache;
 }
 
+/** A table in LMDB. It keeps recently used keys, and changes that are not durable yet, in memory. */
 export class DiskTable<Value> implements Table<Value> {
   readonly #place: DiskTableBacking;
   readonly #kind: ValueCodec<Value>;
@@ -263,7 +264,8 @@ export class DiskTable<Value> implements Table<Value> {
           this.#changedBytes += slot.changeBytes;
           continue;
         }
-        // The slot may have been hashed while it temporarily had another value. If so, `totals` hashes it again.
+        // The slot has the written value again, but it may have been hashed while it temporarily had another value. If
+        // so, `totals` hashes it again. That must happen now, because `totals` looks only at the slots in `#changed`.
         if (slot.hashed !== value) this.totals();
         this.#changed.delete(slot);
         if (slot.isAdded) slot.prefix.added.delete(slot.key);

@@ -212,13 +212,14 @@ export class OutboxSender {
     if (batch.length === 0) return PROBE_MS;
     if (await this.#wasNeverSent(last)) {
       // The target has seen a higher message number than this shard has ever sent. So this shard was restored from a
-      // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`: it got the
-      // messages up to there before the restore.
+      // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`, the last
+      // number from before this replica became the runner: the target got the messages up to there before the restore.
       await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
       return 0;
     }
-    // The target is still behind this batch, so send it again. This happens if the target has ignored the batch, and a
-    // request from before the last `reset` has then rewound the target's message number.
+    // The target's last message number is still below the end of this batch, so keep the batch and send it again. This
+    // happens if the target has ignored the batch, and a rewind that was requested before the last `reset` has then
+    // lowered the target's message number.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
     await commit(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);

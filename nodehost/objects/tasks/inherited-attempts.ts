@@ -1,6 +1,7 @@
 /**
- * Forwards the claims and reports of attempts that began before a split to the shards that now own their effects. The
- * attempts continue on the parent's replica, so a split neither repeats nor loses one.
+ * Forwards the claims and reports of effect attempts that began before a split to the shards that now own their
+ * effects. A replica logs a claim before it runs an attempt, and a report when the attempt has ended. The attempts
+ * continue on the parent's replica, so a split neither repeats nor loses one.
  *
  * A task id of the parent exists in at most one of its descendants, which assign only higher ids to their own tasks. So
  * every child receives the whole batch, and applies its own part.

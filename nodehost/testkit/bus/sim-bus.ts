@@ -15,7 +15,7 @@ import { silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 
-/** Probabilities are from 0 to 1, for each message. */
+/** The faults that a simulated broker injects. Probabilities are from 0 to 1, for each message. */
 export interface SimFaults {
   /** Probability that a message is not delivered to a subscription. */
   readonly lossRate: number;

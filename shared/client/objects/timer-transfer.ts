@@ -97,7 +97,8 @@ export class TimerImport {
     let bytes = Number.POSITIVE_INFINITY;
     for (const timer of timers) {
       if (names.size === names.add(timer.name).size) throw invalid(`timer "${timer.name}" of ${what} occurs twice`);
-      // One timer of each kind is checked before its object is written.
+      // Have the shard check one timer of each kind now, so that an unacceptable timer is found before its object is
+      // written.
       const kind = `${shardId} ${record.type} ${holdsDate(timer.args)} ${timer.version} ${timer.command}`;
       const check = { type: record.type, timers: [timer] };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);

@@ -75,8 +75,8 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   }
 
   explain(error: unknown): unknown {
-    // If the leader lacks the method, the followers that have it only report that they do not lead. The leader's error
-    // is more useful.
+    // If the leader lacks the method, the followers that have it only report that they do not lead. So prefer the
+    // leader's error, which `#deploying` has kept, because it is more useful.
     const isFollower = isOpError(error) && error.code === "DL_ERR_NOT_LEADER";
     return this.#silent?.explain(isFollower ? (this.#deploying ?? error) : error) ?? error;
   }

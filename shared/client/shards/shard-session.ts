@@ -34,8 +34,9 @@ export interface SessionProposal {
 }
 
 /**
- * A session on a shard. Each proposal is retried with the same series id until it is answered, so it is applied once.
- * Proposals run one at a time; later ones wait.
+ * A session on a shard. Each proposal has a series id, a sequence number by which the shard recognizes a retry. The
+ * proposal is retried with the same series id until it is answered, so it is applied once. Proposals run one at a time;
+ * later ones wait.
  */
 export class ShardSession {
   readonly #calls: SessionCalls;
