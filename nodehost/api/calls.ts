@@ -138,13 +138,13 @@ export class Calls {
 
   propose(session: Session, given: BytesInput, options?: ProposalOptions): RequestState {
     const command = inputBytes(given, "command");
-    if (session.isNoOp) return this.#propose("propose", session, [command], options);
+    if (session.isNoOp) return this.#proposeWithoutSession(session.shardId, command, options);
     timeoutOf(options); // throws before the session changes
     const repeats = session.beginProposal(`${command.length}-${this.#env.crc32(command)}`);
     const { request, replica } = this.#open("propose", session.shardId, options);
     request.repeats = repeats;
     if (replica !== undefined) {
-      const commands = ownCommands(replica, [command], options);
+      const commands = [ownCommand(replica, request, command)];
       this.#refuse(request, replica.propose(request, EntryType.Application, commands, session));
     }
     request.onSettled((outcome) => session.endProposal(failureOf(outcome), repeats));
@@ -171,18 +171,20 @@ export class Calls {
         "DL_ERR_INVALID_SESSION",
         "a batch cannot use a session, because a series id covers only one command",
       );
-    return this.#propose("proposeBatch", session, commands, options);
+    const { request, replica } = this.#open("proposeBatch", session.shardId, options, commands.length);
+    if (replica === undefined) return request;
+    const owned = commands.map((command) => ownCommand(replica, request, command));
+    this.#refuse(request, replica.propose(request, EntryType.Application, owned));
+    return request;
   }
 
-  #propose(
-    kind: "propose" | "proposeBatch",
-    session: Session,
-    commands: readonly Uint8Array[],
-    options?: ProposalOptions,
-  ): RequestState {
-    const { request, replica } = this.#open(kind, session.shardId, options, commands.length);
-    if (replica !== undefined)
-      this.#refuse(request, replica.propose(request, EntryType.Application, ownCommands(replica, commands, options)));
+  #proposeWithoutSession(shardId: ShardId, command: Uint8Array, options?: ProposalOptions): RequestState {
+    // This duplicates `#open`, to avoid allocating its result object for each proposal.
+    const request = this.#request("propose", shardId, options);
+    const replica = this.#find(shardId);
+    if (replica === undefined) this.#refuse(request, this.#notRunning(shardId));
+    if (replica === undefined || request.settled) return request;
+    this.#refuse(request, replica.propose(request, EntryType.Application, [ownCommand(replica, request, command)]));
     return request;
   }
 
@@ -493,14 +495,12 @@ function isOfObjects(replica: Replica, query: unknown): boolean {
 const commandSlab = new Slab();
 
 /**
- * Copies the commands, because they wait in a queue until the engine next processes the replica, and the caller may
- * reuse its buffer before that. Commands from the network and from replicated objects are not copied, because the host
+ * Copies the command, because it waits in a queue until the engine next processes the replica, and the caller may reuse
+ * its buffer before that. Commands from the network and from replicated objects are not copied, because the host
  * already owns their buffers.
  */
-function ownCommands(replica: Replica, commands: readonly Uint8Array[], options?: CallOptions): readonly Uint8Array[] {
-  return options?.isRemote === true || replica.holdsObjects
-    ? commands
-    : commands.map((bytes) => commandSlab.copy(bytes));
+function ownCommand(replica: Replica, request: RequestState, command: Uint8Array): Uint8Array {
+  return request.isRemote || replica.holdsObjects ? command : commandSlab.copy(command);
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {

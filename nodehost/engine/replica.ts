@@ -155,7 +155,7 @@ export class Replica
     return `shard ${this.shardId} replica ${this.replicaId}`;
   }
 
-  get #tracker(): RequestTracker {
+  #tracker(): RequestTracker {
     this.#requests ??= new RequestTracker(this, this.#ports, this.#counts, this.#ports.slicer.calls.meter);
     return this.#requests;
   }
@@ -260,7 +260,7 @@ export class Replica
   }
 
   /** True if the replica takes part in the Raft protocol. It still does so for a while after its removal. */
-  get #talking(): boolean {
+  #isTalking(): boolean {
     return this.serving || this.#removalGrace?.lingering === true;
   }
 
@@ -331,7 +331,7 @@ export class Replica
   /** Accepts a message from a peer. It is dropped if the inbox is full, because Raft tolerates message loss. */
   deliver(message: Message, fromHost: string, nowMs: TimeMs): void {
     const inbox = this.#inbox;
-    if (!this.#talking || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;
+    if (!this.#isTalking() || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;
     if (message.type === MessageType.TimeoutNow && this.lacksRoom) return;
     this.#routes.learn(this.raft.membership, message, fromHost, nowMs);
     if (inbox !== undefined) inbox.push(message);
@@ -351,8 +351,16 @@ export class Replica
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
     if (this.trouble !== undefined && this.#isTurnedAway(request, type)) return this.stalledError();
-    const tracker = this.#tracker;
+    const tracker = this.#tracker();
     const { capacity } = this.#ports;
+    const nowMs = request.deadlineMs - request.timeoutMs;
+    if (type === EntryType.Application && nowMs < tracker.ampleUntilMs) {
+      const refusal = tracker.refusal(commands) ?? tracker.limitRefusal(commands);
+      if (refusal !== undefined) return refusal;
+      this.reserveLog(commands.length, bytesOf(commands));
+      this.#enqueue(request, type, commands, session);
+      return undefined;
+    }
     const refusal =
       witnessRefusal(this.config, type) ??
       tracker.refusal(commands) ??
@@ -365,15 +373,23 @@ export class Replica
     // order.
     if (this.isHoldingBack && type !== EntryType.ConfigChange)
       return this.#holdProposal({ request, type, commands, session }, undefined);
-    const obstacle = this.#admit(request, type, commands, request.deadlineMs - request.timeoutMs);
+    const obstacle = this.#admit(request, type, commands, nowMs);
     if (obstacle !== undefined) return this.#holdProposal({ request, type, commands, session }, obstacle);
+    if (type === EntryType.Application && tracker.queue.waits && this.#hasAmpleCapacity(nowMs))
+      tracker.ampleUntilMs = nowMs + AMPLE_MS;
     this.#enqueue(request, type, commands, session);
     return undefined;
   }
 
+  /** True if the host and the log would accept any command of this replica without delay. */
+  #hasAmpleCapacity(nowMs: TimeMs): boolean {
+    const { capacity, wal } = this.#ports;
+    return capacity.isUnlimited(this) && this.#tracker().window.isQuick(nowMs) && wal.window.isQuick(nowMs);
+  }
+
   /** False while the log is so busy that these additional commands would wait in it for too long. */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
-    const { window } = this.#tracker;
+    const { window } = this.#tracker();
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
     // the shard can overtake those that have filled it.
@@ -382,7 +398,7 @@ export class Replica
 
   /** Makes `fitsInLog` count commands that will enter the log in the engine's next pass. */
   reserveLog(count: number, bytes: number): void {
-    this.#tracker.window.reserve(sizeInLog(count, bytes));
+    this.#tracker().window.reserve(sizeInLog(count, bytes));
     this.#ports.wal.window.reserve(bytes);
   }
 
@@ -404,9 +420,8 @@ export class Replica
   ): ProposalDelayReason | undefined {
     if (type !== EntryType.Application) return undefined;
     const { capacity, wal } = this.#ports;
-    const { window, proposals } = this.#tracker;
-    let bytes = 0;
-    for (const command of commands) bytes += command.length;
+    const { window, proposals } = this.#tracker();
+    const bytes = bytesOf(commands);
     // Object commands skip this check: they have already run, and their executor checked the log's capacity before it
     // ran them.
     if (!this.holdsObjects) {
@@ -425,7 +440,7 @@ export class Replica
   }
 
   #enqueue(request: RequestState, type: EntryType, commands: readonly Uint8Array[], session?: EntrySession): void {
-    const tracker = this.#tracker;
+    const tracker = this.#tracker();
     const proposal = new NewProposal(request, type, commands, session);
     proposal.firstSequence = tracker.proposals.add(request);
     tracker.queue.add(proposal);
@@ -461,10 +476,10 @@ export class Replica
   }
 
   read(request: RequestState): OpError | undefined {
-    const refusal = this.serving ? this.#tracker.readRefusal : this.whyNotWorking();
+    const refusal = this.serving ? this.#tracker().readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
     if (this.trouble !== undefined && this.#isTurnedAway(request)) return this.stalledError();
-    this.#tracker.reads.add(request);
+    this.#tracker().reads.add(request);
     this.#asked = true;
     this.ready();
     return undefined;
@@ -488,7 +503,7 @@ export class Replica
     const { capacity, handovers } = this.#ports;
     if (!this.isStateStuck && capacity.answerOf(this).takesEntries) return;
     const reachable = this.isStateStuck ? this.rsm.applied : this.raft.status().durable;
-    if (this.#tracker.reads.refuseAbove(reachable, () => this.cannotFollowError())) handovers.begin(this);
+    if (this.#tracker().reads.refuseAbove(reachable, () => this.cannotFollowError())) handovers.begin(this);
   }
 
   cannotFollowError(): OpError {
@@ -500,7 +515,7 @@ export class Replica
     if (!this.serving) return this.whyNotWorking();
     this.#asked = true;
     this.ready();
-    return add(this.#tracker.leading);
+    return add(this.#tracker().leading);
   }
 
   /**
@@ -522,7 +537,7 @@ export class Replica
 
   /** Time at which `tick` next has something to do. */
   get deadlineMs(): TimeMs {
-    const raftMs = this.#talking ? this.raft.deadlineMs : Number.POSITIVE_INFINITY;
+    const raftMs = this.#isTalking() ? this.raft.deadlineMs : Number.POSITIVE_INFINITY;
     return this.#requests === undefined ? raftMs : Math.min(raftMs, this.#requests.deadlineMs);
   }
 
@@ -532,7 +547,7 @@ export class Replica
     if (this.#requests?.isWaiting === true) this.ready();
     if (this.#requests?.reads.expire(nowMs) === true) this.#asked = true;
     if (this.openReads > 0) this.#refuseStuckReads();
-    const isDue = this.#talking && this.raft.deadlineMs <= nowMs;
+    const isDue = this.#isTalking() && this.raft.deadlineMs <= nowMs;
     if (this.#asked || (isDue && this.#inbox !== undefined)) this.ready();
     else if (isDue) this.#ports.beats.tick(this, nowMs);
   }
@@ -541,7 +556,7 @@ export class Replica
 
   /** Phase 1: passes all queued input to the core. */
   step(nowMs: TimeMs): void {
-    if (!this.#talking) return;
+    if (!this.#isTalking()) return;
     try {
       this.#ports.hosts.inform(this);
       const inbox = this.#inbox;
@@ -552,8 +567,8 @@ export class Replica
       if (this.#requests?.isWaiting === true) this.#requests.resume(nowMs);
       if (!this.#asked) return;
       this.#asked = false;
-      this.#tracker.askRead(nowMs);
-      this.#tracker.leading.begin(this.raft, nowMs);
+      this.#tracker().askRead(nowMs);
+      this.#tracker().leading.begin(this.raft, nowMs);
     } catch (error) {
       this.fence(errorText(error));
     }
@@ -569,7 +584,7 @@ export class Replica
    * can wait for the next turn.
    */
   emit(): void {
-    if (!this.#talking || !this.raft.hasOutput) return;
+    if (!this.#isTalking() || !this.raft.hasOutput) return;
     try {
       this.#perform(this.raft.takeOutput());
     } catch (error) {
@@ -580,7 +595,7 @@ export class Replica
   }
 
   #readyForOutput(): void {
-    if (!this.scheduled && this.#talking && this.raft.hasOutput) this.ready();
+    if (!this.scheduled && this.#isTalking() && this.raft.hasOutput) this.ready();
   }
 
   /** Phase 3: applies entries for at most `budgetMs`. Returns true if more are waiting. */
@@ -727,11 +742,11 @@ export class Replica
       this.#requests?.confirm(out.readStates, this.rsm.applied);
       if (this.openReads > 0) this.#refuseStuckReads();
     }
-    for (const dropped of out.dropped) this.#tracker.drop(dropped);
-    if (out.dropped.length > 0 && this.#tracker.isWaiting) this.ready();
+    for (const dropped of out.dropped) this.#tracker().drop(dropped);
+    if (out.dropped.length > 0 && this.#tracker().isWaiting) this.ready();
     // Use `#tracker`, which creates a tracker if there is none. A promotion can end without any open request, and the
     // tracker must still log it.
-    if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
+    if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker().leading.ended(out);
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
     if (out.leader !== undefined && this.working) {
       this.#ports.events({ ...this.#event, ...out.leader, type: "leaderUpdated" });
@@ -751,7 +766,7 @@ export class Replica
       this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
     this.#ports.wal.add(snapshot === undefined ? parts : { ...parts, snapshot }, () => {
-      if (!this.#talking) return;
+      if (!this.#isTalking()) return;
       try {
         this.raft.persisted(update.sequence);
         this.#readyForOutput();
@@ -797,6 +812,18 @@ export class Replica
     this.onStateChange?.();
     this.#readyForOutput();
   }
+}
+
+/**
+ * Checking the capacity for each of many small commands would cost a tenth of the peak throughput. So if a command finds
+ * ample capacity, the commands that join it in the queue within this time skip those checks.
+ */
+const AMPLE_MS = 1;
+
+function bytesOf(commands: readonly Uint8Array[]): number {
+  let bytes = 0;
+  for (const command of commands) bytes += command.length;
+  return bytes;
 }
 
 /** Maximum number of remembered peers outside of the membership. A peer that invents ids must not fill the memory. */

@@ -57,7 +57,7 @@ export class Raft implements RaftCore {
     resetElectionTimer(s);
   }
 
-  get #s(): RaftState {
+  #state(): RaftState {
     if (this.#kept.packed) this.#kept = unpack(this.#kept);
     return this.#kept;
   }
@@ -113,7 +113,7 @@ export class Raft implements RaftCore {
 
   tick(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    tick(this.#s);
+    tick(this.#state());
   }
 
   isChangingLeader(nowMs: TimeMs): boolean {
@@ -123,58 +123,58 @@ export class Raft implements RaftCore {
   }
 
   mayWait(message: Message): boolean {
-    return mayWait(this.#s, message);
+    return mayWait(this.#state(), message);
   }
 
   receive(message: Message, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    receive(this.#s, message);
+    receive(this.#state(), message);
   }
 
   propose(body: BlockBody, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    wakeForRequest(this.#s);
-    propose(this.#s, body);
+    wakeForRequest(this.#state());
+    propose(this.#state(), body);
   }
 
   readIndex(key: RequestKey, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    wakeForRequest(this.#s);
-    localRead(this.#s, key);
+    wakeForRequest(this.#state());
+    localRead(this.#state(), key);
   }
 
   persisted(sequence: number): void {
-    persisted(this.#s, sequence);
+    persisted(this.#state(), sequence);
   }
 
   appliedTo(index: Index): void {
-    this.#s.log.appliedTo(index);
-    releaseEntries(this.#s);
+    this.#state().log.appliedTo(index);
+    releaseEntries(this.#state());
   }
 
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void {
-    configChangeApplied(this.#s, index, membership, change);
+    configChangeApplied(this.#state(), index, membership, change);
   }
 
   restored(meta: SnapshotMeta): void {
-    restored(this.#s, meta);
+    restored(this.#state(), meta);
   }
 
   snapshotCreated(meta: SnapshotMeta, compactTo: Index): void {
-    snapshotCreated(this.#s, meta, compactTo);
+    snapshotCreated(this.#state(), meta, compactTo);
   }
 
   snapshotSent(to: ReplicaId, index: Index, ok: boolean): void {
-    snapshotSent(this.#s, to, index, ok);
+    snapshotSent(this.#state(), to, index, ok);
   }
 
   entriesFetched(): void {
-    for (const peer of this.#s.peers.values()) peer.fetching = false;
-    if (this.#s.role === "leader") this.#s.replicateDue = true;
+    for (const peer of this.#state().peers.values()) peer.fetching = false;
+    if (this.#state().role === "leader") this.#state().replicateDue = true;
   }
 
   unreachable(replica: ReplicaId): void {
-    const peer = this.#s.peers.get(replica);
+    const peer = this.#state().peers.get(replica);
     if (peer?.state !== "replicate") return;
     peer.becomeProbe(peer.match + 1);
     peer.paused = true;
@@ -182,43 +182,43 @@ export class Raft implements RaftCore {
 
   campaign(nowMs: TimeMs): void {
     this.#advanceAndWake(nowMs);
-    if (this.#s.role !== "leader" && canCampaign(this.#s)) startElection(this.#s);
+    if (this.#state().role !== "leader" && canCampaign(this.#state())) startElection(this.#state());
   }
 
   transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined {
     this.#advanceAndWake(nowMs);
-    return beginTransfer(this.#s, target);
+    return beginTransfer(this.#state(), target);
   }
 
   yieldElection(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    if (this.#s.role !== "leader") resetElectionTimer(this.#s);
+    if (this.#state().role !== "leader") resetElectionTimer(this.#state());
   }
 
   promote(replicaId: ReplicaId, policy: PromotionPolicy, nowMs: TimeMs): PromotionRefusal | undefined {
     this.#advanceAndWake(nowMs);
-    return beginPromotion(this.#s, replicaId, policy);
+    return beginPromotion(this.#state(), replicaId, policy);
   }
 
   stepDown(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    stepDown(this.#s);
+    stepDown(this.#state());
   }
 
   avoidLeadership(on: boolean, nowMs: TimeMs): void {
     this.#advance(nowMs);
-    avoidLeadership(this.#s, on);
+    avoidLeadership(this.#state(), on);
   }
 
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void {
-    if (this.#s.role === "leader") this.#advanceAndWake(nowMs);
+    if (this.#state().role === "leader") this.#advanceAndWake(nowMs);
     else this.#advance(nowMs);
-    reconfigure(this.#s, config);
+    reconfigure(this.#state(), config);
   }
 
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
     this.#advance(nowMs);
-    return quiesce(this.#s, hostOf);
+    return quiesce(this.#state(), hostOf);
   }
 
   wake(nowMs: TimeMs): void {
@@ -227,11 +227,11 @@ export class Raft implements RaftCore {
 
   leaderGone(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    handleLeaderHostFailure(this.#s);
+    handleLeaderHostFailure(this.#state());
   }
 
   heardAtRest(member: ReplicaId, atMs: TimeMs): void {
-    recordQuiescedContact(this.#s, member, atMs);
+    recordQuiescedContact(this.#state(), member, atMs);
   }
 
   pack(): boolean {
@@ -240,11 +240,11 @@ export class Raft implements RaftCore {
   }
 
   takeOutput(): Output {
-    return takeOutput(this.#s);
+    return takeOutput(this.#state());
   }
 
   takeMessages(): readonly Message[] {
-    return takeMessages(this.#s);
+    return takeMessages(this.#state());
   }
 
   /** Builds the status as one object literal without spreads. That is faster, and callers ask for the status often. */
@@ -289,12 +289,12 @@ export class Raft implements RaftCore {
   /** Called for inputs that end quiescence. */
   #advanceAndWake(nowMs: TimeMs): void {
     this.#advance(nowMs);
-    wake(this.#s);
+    wake(this.#state());
   }
 
   /** Advances the core's clock, which never goes backwards, and extends the timeouts if the process has stalled. */
   #advance(nowMs: TimeMs): void {
-    const s = this.#s;
+    const s = this.#state();
     if (nowMs > s.nowMs) s.nowMs = nowMs;
     extendTimeoutsAfterStall(s);
   }

@@ -85,7 +85,7 @@ export class Rsm implements ReplicaStateMachine {
       this.noteDamage(error);
       // If there are other voters, only halt the state machine, so that the replica still counts for the quorum. A sole
       // voter is fenced instead, so that its callers get a clear error.
-      return this.#hasOtherVoter;
+      return this.#hasOtherVoter();
     });
     const { machine: owned, store } = options;
     const { disk } = this.#applier;
@@ -166,12 +166,12 @@ export class Rsm implements ReplicaStateMachine {
 
   noteDamage(error: OpError): Damage {
     if (this.damage !== undefined) return this.damage;
-    this.damage = new Damage(error, this.#hasOtherVoter);
+    this.damage = new Damage(error, this.#hasOtherVoter());
     this.#options.sink.onDamaged?.();
     return this.damage;
   }
 
-  get #hasOtherVoter(): boolean {
+  #hasOtherVoter(): boolean {
     const { voters } = this.membership;
     return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
   }
@@ -291,7 +291,7 @@ export class Rsm implements ReplicaStateMachine {
   hash(): string | undefined {
     const down = this.#closing !== undefined || this.#applier.failure !== undefined;
     if (down || this.#restoring || this.#applier.updating !== undefined) return undefined;
-    if (this.#isReplaying || this.isHalted) return undefined;
+    if (this.#isReplaying() || this.isHalted) return undefined;
     const { applied } = this;
     if (this.#lateHash?.index === applied) return this.#lateHash.hash;
     // Compute one hash at a time. Otherwise a caller that polls a busy replica would pile up passes over the whole
@@ -461,7 +461,7 @@ export class Rsm implements ReplicaStateMachine {
       signal.throwIfAborted();
       // During a replay of the log, an on-disk state machine is ahead of the applied membership and sessions. A
       // snapshot taken now would combine its state with a membership and sessions of an earlier index.
-      if (this.#isReplaying) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
+      if (this.#isReplaying()) throw new OpError("DL_ERR_SHARD_NOT_READY", "the log is still being replayed");
       const header = { ...this.#newHeader(), disk: this.#diskSnapshot(false) };
       const sessions = this.#applier.sessions.encode();
       const { crc32 } = this.#options;
@@ -485,7 +485,7 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  get #isReplaying(): boolean {
+  #isReplaying(): boolean {
     return this.applied < this.held;
   }
 

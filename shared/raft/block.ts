@@ -166,14 +166,26 @@ export class BlockBuilder {
       key.replicaId === base.replicaId &&
       key.incarnation === base.incarnation &&
       key.sequence === base.sequence + this.#count;
+    this.#append(type, implicit ? undefined : key, cmd, session);
+  }
+
+  /** Like `add`, for an entry whose key is the first entry's key, with the sequence number advanced by `count`. */
+  addNext(type: EntryType, cmd: Uint8Array, session?: EntrySession): void {
+    assert(this.#count > 0, "the first entry of a block has a key");
+    this.#append(type, undefined, cmd, session);
+  }
+
+  /** `key` is undefined if it can be derived from the block's header, and so is not stored. */
+  #append(type: EntryType, key: RequestKey | undefined, cmd: Uint8Array, session: EntrySession | undefined): void {
     this.#grow(ENTRY_HEADER_BYTES + 44 + cmd.length);
     const view = this.#view;
+    const bytes = this.#bytes;
     let at = this.#length;
     view.setUint32(at, cmd.length, true);
-    view.setUint8(at + 4, type);
-    view.setUint8(at + 5, (implicit ? 0 : FLAG_ENTRY_KEY) | (session === undefined ? 0 : FLAG_ENTRY_SESSION));
+    bytes[at + 4] = type;
+    bytes[at + 5] = (key === undefined ? 0 : FLAG_ENTRY_KEY) | (session === undefined ? 0 : FLAG_ENTRY_SESSION);
     at += ENTRY_HEADER_BYTES;
-    if (!implicit) {
+    if (key !== undefined) {
       setU64(view, at, key.replicaId);
       view.setUint32(at + 8, key.incarnation, true);
       setU64(view, at + 12, key.sequence);
@@ -185,7 +197,6 @@ export class BlockBuilder {
       setU64(view, at + 16, session.respondedTo);
       at += 24;
     }
-    const bytes = this.#bytes;
     if (cmd.length > SHORT_COPY) bytes.set(cmd, at);
     else for (let i = 0; i < cmd.length; i++) bytes[at + i] = cmd[i] as number;
     this.#length = at + cmd.length;

@@ -65,7 +65,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   #apply(entries: readonly SmEntry[], stopsWhenFull: boolean): readonly Result[] | Promise<readonly Result[]> {
-    const table = this.#opened;
+    const table = this.#openedTable();
     const results: Result[] = [];
     for (const { cmd } of entries) {
       this.#replayBytes += cmd.length;
@@ -115,15 +115,15 @@ export class KvDisk implements OnDiskStateMachine {
 
   /** @internal */
   [CHECK_DATA](signal: AbortSignal): Promise<void> {
-    return this.#opened.check(signal);
+    return this.#openedTable().check(signal);
   }
 
   lookup(query: unknown): Uint8Array {
-    return answerKvQuery(this.#opened, query);
+    return answerKvQuery(this.#openedTable(), query);
   }
 
   sync(): Promise<void> {
-    return this.#opened.flush();
+    return this.#openedTable().flush();
   }
 
   /**
@@ -131,7 +131,7 @@ export class KvDisk implements OnDiskStateMachine {
    * would then import the type declarations of the `lmdb` package, which do not compile.
    */
   prepareSnapshot(): { close(): void } {
-    return this.#opened.view();
+    return this.#openedTable().view();
   }
 
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
@@ -149,7 +149,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
-    const table = this.#opened;
+    const table = this.#openedTable();
     const waiting = new WaitingPairs();
     const decoder = new KvSnapshotDecoder((key, value) => waiting.add(key, value));
     const head = new SnapshotHead();
@@ -176,10 +176,10 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   getHash(): string {
-    return this.#opened.hash();
+    return this.#openedTable().hash();
   }
 
-  get #opened(): PairTable {
+  #openedTable(): PairTable {
     if (this.#table === undefined) throw new Error("kv-disk is not open");
     return this.#table;
   }

@@ -117,7 +117,7 @@ export class PairTable implements KvPairs {
 
   /** True if the changes since the last flush should be written before more are made. */
   get isFull(): boolean {
-    const { pairs, bytes } = this.#active;
+    const { pairs, bytes } = this.#activeLayer();
     const pageBytes = changedPageBytes(pairs.size, this.#committedBytes + bytes);
     return (
       this.exceedsBudget(bytes + PAIR_BYTES * pairs.size, pageBytes) ||
@@ -267,7 +267,7 @@ export class PairTable implements KvPairs {
     await this.#opened.close();
   }
 
-  get #active(): Layer {
+  #activeLayer(): Layer {
     const active = this.#layers.at(-1);
     if (active === undefined || active.sums !== undefined) throw new Error("kv-disk has no writable layer");
     return active;
@@ -281,7 +281,7 @@ export class PairTable implements KvPairs {
   }
 
   #change(key: string, pair: Pair | null): void {
-    const active = this.#active;
+    const active = this.#activeLayer();
     active.pairs.set(key, pair);
     active.bytes += key.length + (pair?.value.length ?? 0);
   }
@@ -300,7 +300,7 @@ export class PairTable implements KvPairs {
    * layers do not change any more.
    */
   #freeze(): void {
-    const active = this.#active;
+    const active = this.#activeLayer();
     if (active.pairs.size === 0 && this.#index === this.#frozenIndex) return;
     active.sums = { index: this.#index, count: this.#count, hash: this.#hash.sum };
     this.#layers.push(newLayer());
@@ -335,7 +335,7 @@ export class PairTable implements KvPairs {
   async #commit(change: () => void): Promise<void> {
     await this.#writer.commit(() => this.#db.batch(change));
     this.#committedBytes = this.usedBytes;
-    this.#account.weigh(this.#active.bytes, 0);
+    this.#account.weigh(this.#activeLayer().bytes, 0);
   }
 }
 

@@ -169,6 +169,11 @@ export class Capacity {
     return true;
   }
 
+  /** True if `check` and `reserve` would pass any command of this replica, and need not count it. */
+  isUnlimited(replica: HostedReplica): boolean {
+    return machineOf(replica)[ONLY_DELETES] === undefined && this.#shortagesOf(replica).length === 0;
+  }
+
   #hasRoom(replica: HostedReplica, bytes: number): boolean {
     const hasRoom = this.writes.hasRoom(replica, bytes);
     if (!hasRoom) this.#held.add(1);

@@ -159,15 +159,23 @@ export class LogAdmissionWindow {
    * True if a command of this size may enter the log now, false if it must wait. `stretch` multiplies the limit for
    * this command.
    */
-  hasRoom({ timeoutMs, deadlineMs }: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
+  hasRoom(call: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
+    return this.isQuick(nowMs) || this.#fitsSlowLog(call, size, nowMs, stretch);
+  }
+
+  /** True if entries pass through the log so quickly that it has room for any command. */
+  isQuick(nowMs: TimeMs): boolean {
+    return this.#delayMs(nowMs) < DELAY_MS_MIN && !this.#isLimiting(nowMs);
+  }
+
+  #fitsSlowLog({ timeoutMs, deadlineMs }: CallDeadline, size: number, nowMs: TimeMs, stretch: number): boolean {
     const isOverloaded = nowMs < this.#overloadEndMs;
-    const oldest = this.#batches[0];
-    const delayMs = oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
+    const delayMs = this.#delayMs(nowMs);
     // A shorter log would not be faster, so only an overload is limited.
     const isFlushBound =
       this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
     if (isFlushBound && !isOverloaded) return true;
-    if (!this.#isLimiting(nowMs) && (delayMs < DELAY_MS_MIN || !this.#hasQueue(delayMs, timeoutMs))) return true;
+    if (!this.#isLimiting(nowMs) && !this.#hasQueue(delayMs, timeoutMs)) return true;
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
     const isAging = this.#owner === "host" && !isOverloaded && waitedShare > 0;
@@ -245,6 +253,12 @@ export class LogAdmissionWindow {
   forget(first: number, last: number): void {
     this.#batches = this.#batches.filter(({ position }) => position < first || position > last);
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
+  }
+
+  /** How long entries currently stay in the log; 0 if it is empty. */
+  #delayMs(nowMs: TimeMs): number {
+    const oldest = this.#batches[0];
+    return oldest === undefined ? 0 : Math.max(this.#lastDelayMs, nowMs - oldest.enteredMs);
   }
 
   #isLimiting(nowMs: TimeMs): boolean {

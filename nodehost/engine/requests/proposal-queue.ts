@@ -103,7 +103,8 @@ export class ProposalQueue {
         const full =
           builder.count >= LIMITS.blockEntriesMax || builder.byteLength + command.length > LIMITS.blockBytesMax;
         if (full) flush();
-        builder.add(type, keyOf(sequence), command, session);
+        if (builder.count === 0) builder.add(type, keyOf(sequence), command, session);
+        else builder.addNext(type, command, session);
         sequence += 1;
       }
       if (alone) flush();

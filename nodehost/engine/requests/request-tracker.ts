@@ -102,6 +102,8 @@ export class RequestTracker implements RequestCounts {
   readonly window: LogAdmissionWindow;
   droppedProposals: number;
   droppedReads: number;
+  /** Until this time, commands that join the queue skip the replica's capacity checks. See `AMPLE_MS` in replica.ts. */
+  ampleUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
   readonly #owner: RequestTrackerReplica;
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
@@ -147,16 +149,16 @@ export class RequestTracker implements RequestCounts {
 
   /** True if no request is open. */
   get idle(): boolean {
-    const hasProposals = this.proposals.size > 0 || this.queue.waits || this.#waitingCount > 0;
+    const hasProposals = this.proposals.size > 0 || this.queue.waits || this.#waitingCount() > 0;
     return !hasProposals && this.reads.size === 0 && this.leading.idle;
   }
 
   /** True while requests wait for the end of a leader transfer. The replica must then call `resume` in its steps. */
   get isWaiting(): boolean {
-    return this.#areReadsWaiting || this.#waitingCount > 0;
+    return this.#areReadsWaiting || this.#waitingCount() > 0;
   }
 
-  get #waitingCount(): number {
+  #waitingCount(): number {
     return this.#waiting?.count ?? 0;
   }
 
@@ -210,7 +212,7 @@ export class RequestTracker implements RequestCounts {
   /** The reason for refusing these commands regardless of the load, or undefined. */
   refusal(commands: readonly Uint8Array[]): OpError | undefined {
     // Skip this check if proposals are already queued, because the first of them has passed it.
-    const missing = this.queue.waits ? undefined : this.#dataMissing;
+    const missing = this.queue.waits ? undefined : this.#missingDataError();
     if (missing !== undefined) return missing;
     for (const { length } of commands) {
       if (length <= LIMITS.commandBytesMax) continue;
@@ -221,8 +223,8 @@ export class RequestTracker implements RequestCounts {
 
   /** The error if these commands would exceed the memory limits of the replica, or undefined. */
   limitRefusal(commands: readonly Uint8Array[]): OpError | undefined {
-    if (this.#waitingCount > 0 && this.#waitingCount + commands.length > LIMITS.pendingRequestsMax) {
-      return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount} commands wait for a leader transfer`);
+    if (this.#waitingCount() > 0 && this.#waitingCount() + commands.length > LIMITS.pendingRequestsMax) {
+      return new OpError("DL_ERR_SYSTEM_BUSY", `${this.#waitingCount()} commands wait for a leader transfer`);
     }
     const { size } = this.proposals;
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
@@ -237,7 +239,7 @@ export class RequestTracker implements RequestCounts {
   get readRefusal(): OpError | undefined {
     if (this.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
     // Reads that join a queued batch skip this check: the first read of the batch has passed it.
-    return this.reads.queued > 0 ? undefined : this.#dataMissing;
+    return this.reads.queued > 0 ? undefined : this.#missingDataError();
   }
 
   /**
@@ -245,7 +247,7 @@ export class RequestTracker implements RequestCounts {
    * could only answer when the data has arrived. Other members can answer immediately, so the client should try one of
    * them.
    */
-  get #dataMissing(): OpError | undefined {
+  #missingDataError(): OpError | undefined {
     const { raft, replicaId } = this.#owner;
     if (roleOf(raft.membership, replicaId) !== undefined) return undefined;
     return new OpError("DL_ERR_SHARD_NOT_READY", `replica ${replicaId} has no data yet`);
@@ -254,7 +256,8 @@ export class RequestTracker implements RequestCounts {
   /** Passes all queued proposals to the core, except those that must wait for a leader transfer. */
   proposeAll(nowMs: TimeMs): void {
     this.window.unreserve();
-    this.#pack(this.#waitingCount > 0 || this.#mustWait(nowMs), nowMs);
+    this.ampleUntilMs = Number.NEGATIVE_INFINITY;
+    this.#pack(this.#waitingCount() > 0 || this.#mustWait(nowMs), nowMs);
   }
 
   #pack(mustWait: boolean, nowMs: TimeMs): void {

@@ -117,18 +117,18 @@ export class Snapshotter {
    * commands or one large command. If the user has set `snapshotEntries`, only that setting applies.
    */
   #isLogLong(): boolean {
-    const bytes = this.#replayBytes;
+    const bytes = this.#replayBytes();
     if (bytes < this.#compareAtBytes) return false;
     if (this.hasLogReader || isUserSpecified(this.#replica.config, "snapshotEntries")) return false;
     // With jitter, so that shards which grow alike do not take their snapshots together.
-    const limit = this.#logBytesMax * (1 + this.#ports.env.random.next() / 4);
-    const isLong = bytes - this.#markBytes >= this.#logBytesMax;
+    const limit = this.#logBytesMax() * (1 + this.#ports.env.random.next() / 4);
+    const isLong = bytes - this.#markBytes >= this.#logBytesMax();
     // Raise the threshold before the snapshot is taken, so that a snapshot that fails is not retried immediately.
     this.#compareAtBytes = (isLong ? bytes : this.#markBytes) + limit;
     return isLong;
   }
 
-  get #machine(): SizedStateMachine {
+  #machine(): SizedStateMachine {
     return this.#replica.rsm.machine ?? {};
   }
 
@@ -136,12 +136,12 @@ export class Snapshotter {
    * The cost of replaying all commands applied so far, expressed as the size of a snapshot that would take equally long
    * to load. 0 for custom state machines.
    */
-  get #replayBytes(): number {
-    return this.#machine[REPLAY_BYTES]?.() ?? 0;
+  #replayBytes(): number {
+    return this.#machine()[REPLAY_BYTES]?.() ?? 0;
   }
 
-  get #logBytesMax(): number {
-    return Math.max(LIMITS.snapshotLogBytesMin, this.#machine[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
+  #logBytesMax(): number {
+    return Math.max(LIMITS.snapshotLogBytesMin, this.#machine()[ESTIMATE_BYTES]?.() ?? this.#newest?.sizeBytes ?? 0);
   }
 
   /**
@@ -149,7 +149,7 @@ export class Snapshotter {
    * call, in bytes.
    */
   #mark(): number {
-    const [bytes, index] = [this.#replayBytes, this.#replica.rsm.applied];
+    const [bytes, index] = [this.#replayBytes(), this.#replica.rsm.applied];
     const entryBytes = (bytes - this.#markBytes) / Math.max(1, index - this.#markIndex);
     this.#markBytes = bytes;
     this.#markEnqueuedBytes = this.#replica.rsm.enqueuedBytes;
@@ -189,7 +189,7 @@ export class Snapshotter {
             this.#saving = false;
             this.#replica.ready();
           });
-      this.#ports.snapshotJob(save, this.#saveCost);
+      this.#ports.snapshotJob(save, this.#saveCost());
     });
   }
 
@@ -197,7 +197,7 @@ export class Snapshotter {
    * The cost of saving a snapshot, for the host's budget of concurrent saves. An on-disk state machine counts as big:
    * its snapshot file is small, but the sync before it is expensive.
    */
-  get #saveCost(): number {
+  #saveCost(): number {
     const { small, unknown, big } = LIMITS.snapshotSaveCost;
     if (this.#replica.rsm.onDisk) return big;
     if (this.#newest === undefined) return unknown;
@@ -354,7 +354,7 @@ export class Snapshotter {
     if (config.disableAutoCompaction) return Number.POSITIVE_INFINITY;
     if (entryBytes === 0 || this.hasLogReader || isUserSpecified(config, "compactionOverhead"))
       return config.compactionOverhead;
-    return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax / 2 / entryBytes));
+    return Math.min(config.compactionOverhead, Math.ceil(this.#logBytesMax() / 2 / entryBytes));
   }
 
   /** Resolves when the change is durable. */

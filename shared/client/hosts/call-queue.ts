@@ -202,7 +202,7 @@ export class CallQueue<Call extends QueuedCall> {
     let skipped = 0;
     for (let shard = this.#turns[0]; shard !== undefined && skipped < this.#turns.length; shard = this.#turns[0]) {
       for (const lane of shard.lanes) this.#dropExpired(lane);
-      if (hasWaiting(shard) && this.#isWindowFull) return;
+      if (hasWaiting(shard) && this.#isWindowFull()) return;
       const lane = this.#nextLaneOf(shard);
       const call = lane?.first;
       // A call that does not fit into the window blocks the whole queue until it fits. Otherwise smaller calls would
@@ -280,12 +280,12 @@ export class CallQueue<Call extends QueuedCall> {
     return calls;
   }
 
-  get #isWindowFull(): boolean {
+  #isWindowFull(): boolean {
     return this.#open > 0 && this.#open >= this.#window.calls;
   }
 
   #fits(call: Call): boolean {
-    return this.#open === 0 || (!this.#isWindowFull && this.#openBytes + streamBytesOf(call) <= this.#window.bytes);
+    return this.#open === 0 || (!this.#isWindowFull() && this.#openBytes + streamBytesOf(call) <= this.#window.bytes);
   }
 
   /**
@@ -321,15 +321,15 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #freeSlotsOf({ open }: Shard<Call>): number {
-    return this.#shareOfShard - open;
+    return this.#shareOfShard() - open;
   }
 
-  get #shareOfShard(): number {
+  #shareOfShard(): number {
     return Math.max(1, Math.ceil(this.#window.calls / 2));
   }
 
   #countedOf(shard: Shard<Call>): number {
-    return Math.min(shard.open - shard.abandoned, this.#shareOfShard);
+    return Math.min(shard.open - shard.abandoned, this.#shareOfShard());
   }
 
   #start(shard: Shard<Call>, call: Call): void {

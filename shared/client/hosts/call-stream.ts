@@ -63,7 +63,7 @@ export class BacklogError extends OpError {
   }
 
   constructor(isStalled = false) {
-    super("DL_ERR_SYSTEM_BUSY", "more calls wait in this client than it can send within their timeout");
+    super("DL_ERR_SYSTEM_BUSY", "more calls wait for the shard than it can take within their timeout: retry later");
     this.#isStalled = isStalled;
   }
 }
