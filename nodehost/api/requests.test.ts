@@ -168,6 +168,8 @@ test("limits are checked before anything is queued: payload, batch, snapshot ove
   await cluster.put(at, "a", "1");
   const host = cluster.host(at);
   const session = noOpSession(SHARD);
+  // Later commands of a burst skip some checks, but not these.
+  for (let i = 0; i < 3; i++) host.propose(session, kvPut("a", "1"));
   const big = host.propose(session, new Uint8Array(5 * 1024 * 1024));
   assert.equal(big.outcome?.error?.code, "DL_ERR_PAYLOAD_TOO_BIG");
   const many = host.proposeBatch(session, new Array(300_000).fill(kvPut("a", "2")));

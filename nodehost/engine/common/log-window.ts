@@ -65,6 +65,12 @@ const SAFE_SHARE = 0.9;
  */
 const AGING_FACTOR = 24;
 /**
+ * During a burst, a replica's log may hold at least this many commands of the size of the waiting one: `fresh` when the
+ * command arrives, and `due` at its deadline. With one command at a time, the leader would be idle while its followers
+ * apply an expensive command. And if the base delay is out of date, the measured throughput would never rise.
+ */
+const COMMANDS_MIN = { fresh: 2.5, due: 8 };
+/**
  * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
  * limit is then stricter. The overload ends when no caller has waited for the fraction `lastsFrom` for a period of `timeouts`
  * timeouts, but at most `msMax`.
@@ -178,20 +184,17 @@ export class LogAdmissionWindow {
     if (!this.#isLimiting(nowMs) && !this.#hasQueue(delayMs, timeoutMs)) return true;
     const urgentMs = Math.min(this.#urgentMs, deadlineMs);
     const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
-    const isAging = this.#owner === "host" && !isOverloaded && waitedShare > 0;
-    const aging = isAging ? 1 + (AGING_FACTOR - 1) * waitedShare : 1;
-    const allowedMs = Math.min(
-      SAFE_SHARE * (urgentMs - nowMs),
-      aging * stretch * this.#wantedMs(deadlineMs - nowMs, isOverloaded),
-    );
     const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
-    const grownSize = aging * stretch * GROWTH_MAX * this.#measuredSize;
-    const limit = isFlushBound ? grownSize : Math.min(grownSize, allowedMs * perMs);
+    const wantedSize = this.#wantedMs(deadlineMs - nowMs, isOverloaded) * perMs;
+    const safeSize = SAFE_SHARE * (urgentMs - nowMs) * perMs;
+    const grownSize = GROWTH_MAX * this.#measuredSize;
+    const usualLimit = stretch * (isFlushBound ? grownSize : Math.min(grownSize, wantedSize));
+    const limit = isFlushBound
+      ? usualLimit
+      : Math.min(safeSize, isOverloaded ? usualLimit : this.#burstLimit(usualLimit, size, waitedShare));
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = urgentMs;
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
-    // One command at a time would leave the leader idle while its followers apply an expensive command.
-    if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
     if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
@@ -255,6 +258,13 @@ export class LogAdmissionWindow {
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
+  /** The limit during a burst, for a command that has waited for the fraction `waitedShare` of its timeout. */
+  #burstLimit(usualLimit: number, size: number, waitedShare: number): number {
+    const grow = (from: number, to: number): number => from + (to - from) * Math.max(0, waitedShare);
+    if (this.#owner === "host") return usualLimit * grow(1, AGING_FACTOR);
+    return Math.max(usualLimit, size * grow(COMMANDS_MIN.fresh, COMMANDS_MIN.due));
+  }
+
   /** How long entries currently stay in the log; 0 if it is empty. */
   #delayMs(nowMs: TimeMs): number {
     const oldest = this.#batches[0];
@@ -263,11 +273,6 @@ export class LogAdmissionWindow {
 
   #isLimiting(nowMs: TimeMs): boolean {
     return nowMs < this.#overloadEndMs || nowMs < this.#limitsUntilMs;
-  }
-
-  /** True if the log contains a single command of about this size. */
-  #holdsOneLike(size: number): boolean {
-    return this.#reserved === 0 && this.#batches.length === 1 && Math.abs(this.#size - size) < size / 2;
   }
 
   /** True if limiting must begin, given that entries stay in the log for `delayMs`. */

@@ -173,6 +173,25 @@ test("leadership stays if all replicas are equally slow, and if only a follower 
   await cluster.close();
 });
 
+test("a follower that is stuck in an entry that it got during an earlier update does not count as faster", async () => {
+  const { cluster, world, leader, info, load, write } = await started();
+  const { term } = info(leader);
+  for (const { sickness } of cluster.machines) sickness.updateMs = 300;
+  await load(20_000);
+  await world.run(400);
+  // The second command is committed when the leader has applied the first one, and the followers have not.
+  cluster.machine(leader).sickness.updateMs = 100;
+  write(leader);
+  await world.run(200);
+  for (const { sickness } of cluster.machines) sickness.updateMs = 4_000;
+  const slow = write(leader);
+  await world.run(6_000);
+  assert.equal(slow.outcome?.code, "completed");
+  assert.equal(info(leader).term, term);
+  for (const { sickness } of cluster.machines) sickness.cure();
+  await cluster.close();
+});
+
 test("leadership does not circle if leading is what makes a replica slow", async () => {
   const { cluster, world, leader, info, load } = await started();
   const { term } = info(leader);

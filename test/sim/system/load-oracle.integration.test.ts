@@ -6,6 +6,8 @@ import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from
 
 /** Between them, these have bursts on a warm host, slow flushes, pools, mixed costs, and commands of 4 MB. */
 const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109, 20_037, 20_050, 20_706, 30_154, 30_254, 50_116, 50_164];
+/** A warm host whose flushes become slow: the limit of the log must grow before the waiting commands time out. */
+const STALE_LIMIT_SEED = 60_698;
 
 const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "update", clients: 20 },
@@ -20,7 +22,7 @@ const OVERLOADS: readonly Partial<OverloadShape>[] = [
  */
 const OVERLOAD_SEEDS = [20_003, 20_211, 20_467, 60_079];
 
-for (const seed of new Set([...ORDINARY_SEEDS, ...seedsOf(0, 40)])) {
+for (const seed of new Set([...ORDINARY_SEEDS, STALE_LIMIT_SEED, ...seedsOf(0, 40)])) {
   test(`O1: ordinary workload ${seed}`, async (t) => {
     const workload = drawOrdinary(seed);
     t.diagnostic(describeWorkload(workload));

@@ -59,8 +59,11 @@ const FAST: Resources = {
 };
 /** The model queues must answer every call within this share of its timeout. */
 const ORDINARY_SHARE = 0.8;
-/** The manual asks for more margin with an asynchronous `update`, which answers whole batches at once. */
-const ASYNC_ORDINARY_SHARE = 0.6;
+/**
+ * The manual asks for more margin for a pool beside an asynchronous `update`. That answers whole batches at once, and the
+ * pool's next calls can join the batch of an earlier call.
+ */
+const ASYNC_POOL_SHARE = 0.6;
 /** The streams are also modelled this far apart, so that none is quick only because it just misses another. */
 const SHIFTS_MS = [0, -130, 130, -470, 470, -1_100, 1_100];
 /** What a command adds to its padding in the log: its key and id, and for an object its state. */
@@ -237,7 +240,8 @@ export function drawOrdinary(seed: number): Workload {
     // The calls that other streams make through the same client wait behind the overtaken calls.
     latencies.push(drawn.map((other) => (other.clients > 0 ? (longestMs[i] ?? 0) : 0)));
   }
-  const share = drawn.some(({ isAsync }) => isAsync) ? ASYNC_ORDINARY_SHARE : ORDINARY_SHARE;
+  const hasAsyncPool = drawn.some(({ isAsync }) => isAsync) && drawn.some(({ shape }) => shape === "pool");
+  const share = hasAsyncPool ? ASYNC_POOL_SHARE : ORDINARY_SHARE;
   const streams = drawn.map((stream, i) => {
     const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / share;
     return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * (slacks[i] ?? 1))) };
