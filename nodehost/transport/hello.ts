@@ -110,8 +110,10 @@ export function checkCompatible(local: Hello, peer: Hello): void {
 
 /**
  * Throws DL_ERR_VERSION if the peer's release is too old for this release, which means that its feature level is below
- * PEER_LEVEL_MIN. If this host itself requires at least that level, nodehost/peers/peer-rules.ts refuses such a peer
- * instead, with an error that names a shorter upgrade path.
+ * PEER_LEVEL_MIN.
+ *
+ * The check is skipped if this host already requires at least that level of its peers. nodehost/peers/peer-rules.ts then
+ * refuses the peer. Its error is the more useful one, because it names a shorter upgrade path.
  *
  * It would be simpler to announce PEER_LEVEL_MIN as `requiredLevel` in the hello. But an older master exits when a peer
  * requires a level that it does not know, so one new master would stop all others.

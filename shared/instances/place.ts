@@ -99,7 +99,10 @@ export function instancesForMachine(cores = availableParallelism(), memoryBytes 
   return Math.max(1, Math.min(instancesForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
 }
 
-/** Returns the number of instances to run: one per core, minus one if there are three or more cores. */
+/**
+ * Returns how many instances (processes with one host each) to run on a machine: one per core, minus one if there are three
+ * or more cores.
+ */
 export function instancesForCores(cores = availableParallelism()): number {
   return cores < MANY_CORES ? cores : cores - 1;
 }

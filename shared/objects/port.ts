@@ -170,7 +170,7 @@ export const BROWSER_TYPE_PREFIX = "@";
 /** Maximum length of the name of a user. */
 export const CALLER_CHARS_MAX = 256;
 
-/** True if the call is for an operation on the shard, and not for an object. */
+/** True if the call addresses the whole shard, as an export or import does (operations.ts), and not one object. */
 export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
   return type === OPERATION_TYPE;
 }

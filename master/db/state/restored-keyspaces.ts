@@ -59,7 +59,10 @@ export function restoreClientKey(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
-/** True if the shard is being restored from a backup, or if that restore was interrupted. */
+/**
+ * True if the shard belongs to a copy (a new keyspace or shard that is made from a backup), and the restore of that copy is
+ * in progress or was interrupted.
+ */
 export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
   return shard?.clientKey.startsWith(RESTORING) === true;
 }

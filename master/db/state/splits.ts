@@ -80,7 +80,10 @@ export type SplitCommand =
       readonly shardId: ShardId;
       /** The first slot of the second child. */
       readonly atSlot: number;
-      /** The confirmed membership for which the split was planned. */
+      /**
+       * `lineage` and `cci` (the config change index) identify the membership for which the split was planned. It is the
+       * shard's confirmed membership, the one that shard 0 has recorded.
+       */
       readonly lineage: number;
       readonly cci: Index;
       /**

@@ -392,7 +392,8 @@ type Placed = Pick<MemberFacts, "hostId">;
  *
  * Invariant: the promotion does not break the placement rules for voters.
  *
- * - Members of a group (`replica:…`) are never chosen, because their hosts were selected for another purpose.
+ * - No member is chosen if a placement rule `replica:…` asks for non-voting members on certain hosts. Those hosts were
+ *   selected for those members, and not for voters.
  * - No member is chosen while a free host would spread the voters better. Otherwise the non-voting member that is added
  *   afterwards could take that host, and no voter could move there any more.
  * - Among the remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.

@@ -303,7 +303,10 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly StoredObject[]> {
   });
 }
 
-/** Reads a snapshot, and passes each frame to its reader in `parts`. Sections without a reader are skipped. */
+/**
+ * Reads a snapshot, which has sections such as objects and rows, each made of frames. `parts` has a reader for each section
+ * that the caller wants, and that reader gets the section's frames. The other sections are skipped.
+ */
 export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotReaders>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),

@@ -112,8 +112,9 @@ export class ChildRowFilter {
   }
 
   /**
-   * Yields the rows that count objects. Every object has been seen by now, so this also completes any recount that was
-   * in progress.
+   * Yields the child's rows of statistics: its number of objects per type and version, and the progress of its indexes.
+   * The split has read every object of the parent by now. So the counts are complete, even if the parent was still
+   * recounting its objects (state/version-counts.ts).
    */
   *totals(): Iterable<WriteRow> {
     for (const [type, { versions }] of this.#types) {
