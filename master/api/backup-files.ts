@@ -18,7 +18,7 @@ import type { PeerAnswer } from "../members/index.js";
 
 /**
  * Masters that share a directory may report different states for one backup. The state that comes first in this list is
- * shown.
+ * shown, because the master that reports it knows more about the backup.
  */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
 

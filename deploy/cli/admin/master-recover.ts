@@ -61,7 +61,7 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
 }
 
 /**
- * Returns an unused replica id for the rebuilt master. It is above all master ids at the time of the backup. The gap of
+ * Returns a replica id for the rebuilt master. It is above all master ids at the time of the backup. The gap of
  * `IDS_APART` makes it probably also higher than the ids that were assigned after the backup.
  */
 async function freeId(from: string): Promise<number> {

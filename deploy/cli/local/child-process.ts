@@ -1,7 +1,7 @@
 /**
  * A child process that runs the CLI, with its log in a file. It has an IPC channel, so that it exits when this process
  * ends for any reason. It has its own process group, so that Ctrl-C reaches only the parent, which shuts its children
- * down gracefully.
+ * down gracefully and in the right order.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";

@@ -5,8 +5,8 @@
  * ordinary keyspace.
  *
  * Invariants: a restored shard has no `create` operation, so it never starts empty. Its only initial member is written
- * once. Until `finishCopy`, its `clientKey` names the backup, so that a repeated restore finds the shards that it has
- * already created.
+ * once. Until `finishCopy`, its `clientKey` names the backup and the part that is restored (`source`), so that a
+ * repeated restore finds the shards that it has already created.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -27,7 +27,7 @@ import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 export type RestoredKeyspaceCommand =
   | {
       readonly kind: "createCopy";
-      /** The first replica of each shard, in the order of the shards' ranges of hash slots. `replicaId` is ignored. */
+      /** `spec.name` is the name of the new keyspace, or of the only shard if `isKeyspace` is false. */
       readonly spec: ShardSpec;
       /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
       readonly places: readonly ReplicaLocation[];
