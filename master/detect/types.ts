@@ -69,8 +69,9 @@ export interface HostView {
    */
   readonly unheard: boolean;
   /**
-   * True if the host has been silent for longer than `outageWindowMs`. It is not set during a large outage, in which
-   * many hosts are silent together. It stays true until the host reports again.
+   * True if the host has been silent for longer than `outageWindowMs`. It cannot become true during a large outage, in
+   * which many hosts are silent together. If it was true before the outage began, it stays true. Only a report from the
+   * host resets it.
    */
   readonly longSilent: boolean;
   /**

@@ -140,8 +140,8 @@ export class PlanContext {
 
   /**
    * True if the host should get no new replicas if possible: it has recently failed, a snapshot transfer to it has
-   * failed, or it has had an unhealthy replica. Such a host is the last choice for a repair, and balancing must not
-   * bring back the replicas that have just left it.
+   * recently failed, or it has recently had an unhealthy replica. Such a host is the last choice for a repair, and
+   * balancing must not bring back the replicas that have just left it.
    */
   isAvoided(hostId: HostId): boolean {
     const host = this.host(hostId);

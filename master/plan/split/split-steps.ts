@@ -107,8 +107,8 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationOutc
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
   // A retired parent or a serving child proves that the split was published: the children have taken over the keys.
-  // Masters that were restored from a backup may have lost that record. Record it again instead of aborting, because
-  // the children may have applied commands since.
+  // Masters that were recovered, from a surviving master or a backup, may have lost that record. Record it again
+  // instead of aborting, because the children may have applied commands since.
   const wasPublished =
     hasReported(ctx, shardId, splitId, "retired") ||
     split.children.some((child) => hasReported(ctx, child.shardId, splitId, "open"));
@@ -289,7 +289,7 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
  * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases:
  * - The shard is a child whose split was just published, and it has yet to thaw (begin to serve).
  * - The shard was recovered from a lost quorum, and thereby lost a freeze, thaw or retire command.
- * - The masters were restored from a backup, and thereby lost the record of the shard's split.
+ * - The masters were recovered, from a surviving master or a backup, and thereby lost the record of the shard's split.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
   const { db } = ctx.view;
