@@ -67,7 +67,7 @@ export class ReportDeltaBuilder {
     this.#heardMs = reportIntervalMs;
   }
 
-  /** Returns the full report to send. Later reports contain only the changes since this one (deltas). */
+  /** Returns the full report to send. Later deltas build on it: each has the changes since the previous report. */
   whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();

@@ -478,8 +478,8 @@ export class Engine {
   }
 
   /**
-   * Resolves when every restarted replica has asked its peers whether they know it on another data directory, or could
-   * not reach them.
+   * Resolves when every restarted replica has asked its peers about this data directory, or could not reach them. A
+   * peer may know that the directory is an old copy, or know the replica on another directory.
    */
   whenAsked(): Promise<void> {
     return this.#peers.whenAsked();

@@ -1,7 +1,7 @@
 /**
  * Moves the leadership of a replica that cannot serve its clients: its disk is full, or it does not keep up with its
  * shard (apply-watch.ts). A replica in such a state ignores TimeoutNow, the Raft message that asks it to take over, so
- * the leadership does not come straight back.
+ * the leadership does not keep rotating among such replicas.
  *
  * Invariant: a leader steps down only while a voter that can succeed it is in contact and has the whole log. Without a
  * leader, even the clients of the healthy replicas would not be served.

@@ -23,7 +23,7 @@ export interface PaceOptions {
  * On a busy host, delays the next turn (a pass over the replicas) until the running log append has finished. One turn
  * then handles both the replicas that wait for the append and the input that arrives meanwhile. This only pays off
  * while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next
- * few ticks. A slow disk therefore does not delay requests that do not need the disk.
+ * few ticks. A slow disk therefore does not delay work that does not need the disk.
  */
 export class TurnPacer {
   readonly #options: PaceOptions;

@@ -3,8 +3,8 @@
  * voters. `ApplyTrouble` describes the results. damage-case.ts handles damaged state machines.
  *
  * Invariants:
- * - A replica is stalled or slow only on the evidence of a voter that applies entries faster. If all replicas hang at
- *   one entry, or are equally slow, no replica is to blame.
+ * - A replica is stalled or slow only on the evidence of a voter that is ahead of it, or applies entries faster. If all
+ *   replicas hang at one entry, or are equally slow, no replica is to blame.
  * - Batch boundaries differ between replicas, so a voter counts as ahead only when it has applied the whole batch that
  *   this replica is working on.
  * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at

@@ -6,8 +6,8 @@ import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js
 export interface ReplicaDataDirRecord {
   readonly dataSetId: DataSetId;
   /**
-   * Lineage of the replica's membership when it was recorded. Only a recovery from a lost quorum, which raises the
-   * lineage, can place the replica on another directory.
+   * Lineage of the replica's membership when it was recorded. Only a forced membership can place the replica on another
+   * directory. Such a membership comes from an import or a recovery from a lost quorum, and has a higher lineage.
    */
   readonly lineage: number;
   /** True once this record is durable. The replica's messages are accepted only then. */

@@ -18,7 +18,10 @@ interface Pin {
   untilMs: TimeMs;
   /** The number of entries that the receiver lacked when `untilMs` was set. */
   gap: number;
-  /** The current catch-up round: the last index of the log at `beganMs`, which the receiver has to reach. */
+  /**
+   * The current catch-up round: the last index of the log at `beganMs`, which the receiver has to reach. Rounds begin
+   * only after the snapshot has been sent.
+   */
   round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
 
