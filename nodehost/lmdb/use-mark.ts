@@ -61,8 +61,8 @@ export class InUseMarkerFile {
   }
 
   /**
-   * Removes the marker file, unless a check is still due: a clean stop must not skip that check. The marker then gets
-   * the length 1, so that the next start runs the check in the background.
+   * Removes the marker file, unless a check is still due: a clean stop must not skip that check. A clean stop is not a
+   * crash either, so the marker then gets the length 1, and the next start runs the check in the background.
    */
   async close(isCheckDue: boolean): Promise<void> {
     if (isCheckDue) this.#setLength(1);

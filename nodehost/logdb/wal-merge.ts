@@ -50,12 +50,12 @@ export class WalReplay {
   readonly table = new ReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
   readonly removed: RemovedSet;
+  /** Removed replicas whose removal is so far recorded only in frames, and not yet in the checkpoint store. */
+  readonly removedNow: ReplicaKey[] = [];
   /**
    * Set while a replica may be missing from `table`, because lost frames may have contained its only record. The string
    * describes those frames.
    */
-  readonly removedNow: ReplicaKey[] = [];
-  /** Set while lost frames may have contained the only record of a replica, whose existence is then unknown. */
   incomplete: string | undefined;
   readonly #doubts = new Map<WalReplica, Doubt>();
 

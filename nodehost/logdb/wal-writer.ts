@@ -209,8 +209,8 @@ export class WalWriter {
     if (this.#spare !== undefined || this.#offset <= (this.#segment?.length ?? 0) / 2) return;
     if (this.#env.now() < this.#prepareAfterMs) return;
     // `prepare` zero-fills the new segment at a pace that depends on the space left in the current one. Report 0 free
-    // bytes while an append waits for the new segment, or after the disk had no space for it. The new
-    // segment is then zero-filled at full speed.
+    // bytes while an append waits for the new segment, or after the disk had no space for it, when proposals may be
+    // waiting for it. The new segment is then zero-filled at full speed.
     const roomLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
     this.#spare = this.#segments.prepare(0, roomLeft).then(
       (segment) => {

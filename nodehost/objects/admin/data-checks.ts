@@ -75,7 +75,7 @@ export class DataChecks {
   current: StoredItemRef | undefined;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
-  /** The stored indexes of the current shard that the module would keep instead of rebuilding, by type. */
+  /** The completely built indexes of the current shard that the module would keep instead of rebuilding, by type. */
   readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
   /** The first version older than the module's that was seen among a type's states, or among a collection's rows. */
   readonly #firstVersions = new Map<string, number>();

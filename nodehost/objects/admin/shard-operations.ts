@@ -125,7 +125,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   exists: { work: "query", answer: (object, { reads, call, options }) => reads.exists(object, call, options) },
   expire: { work: "objectOperation", run: (object, { expiry, options }) => expiry.serve(object, options) },
   // A delivery is classed as "control", which the gate (run/gate.ts) never blocks. The inbox makes its own check
-  // instead, because a shard that is frozen for a split still accepts the messages that it has sent to itself.
+  // instead, because a shard that is frozen for a split still accepts the messages that it has sent to itself, as long
+  // as it is draining its outbox.
   deliver: { work: "control", answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   attempts: { work: "control", run: handleInheritedAttempts },
   status: {
