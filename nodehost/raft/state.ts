@@ -227,7 +227,7 @@ export class RaftState {
   /** On a voter: when the read lease that it granted to a leader expires. It grants no vote before this time. */
   promisedUntilMs: TimeMs;
 
-  /** On a leader: true while it refuses proposals because `maxInMemLogBytes` is exceeded (memory-limit.ts). */
+  /** On a leader: true while it refuses proposals because of its own or a voter's memory use (memory-limit.ts). */
   memoryLimited = false;
   /** On a follower: the last report to the leader said that this replica's memory is nearly full. */
   memoryReported = false;

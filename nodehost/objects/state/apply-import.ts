@@ -22,7 +22,10 @@ import { isEffectOrResult, TaskKind } from "./task.js";
 import type { TaskChange } from "./task-changes.js";
 import type { Task } from "./task-store.js";
 
-/** The most timers that are released in one step. All replicas must apply an entry alike, so this must never change. */
+/**
+ * The most timers of one object that an entry releases. Once the entry has released this many in total, it begins no
+ * further object. All replicas must apply an entry alike, so this must never change.
+ */
 const RELEASED_TIMERS = 2048;
 
 /** How one outcome of an import is applied. */

@@ -14,7 +14,7 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { beginEntry, EntryKind } from "./entry.js";
 import { qualifiedEffectName, taskSizeBytes } from "./task-store.js";
 
-/** "refused", "replaced", or the error code that the effect's `failed` handler would have received. */
+/** Why and when an effect was given up. */
 export interface FinalFailure {
   readonly timeMs: number;
   /** "refused", "replaced", or the code that `failed` would have received. */

@@ -8,10 +8,10 @@
  *                               ◄──────────  or draining ► sealed    if sealed
  *                                  thaw
  *
- * A restored shard is paused until an operator resumes it, because the original may have run its tasks already. The
- * pause is stored in the map of received message numbers, under shard 0, which never sends. That way it fits into the
- * snapshots of every version, and a `rewind` entry that lowers shard 0's number ends the pause. The phases of a frozen
- * shard are in split.ts.
+ * A shard that is created from a backup (`restore --as`) is paused until an operator resumes it, because the original
+ * may have run its tasks already. The pause is stored in the map of received message numbers, under shard 0, which
+ * never sends. That way it fits into the snapshots of every version, and a `rewind` entry that lowers shard 0's number
+ * ends the pause. The phases of a frozen shard are in split.ts.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { rewindEntry } from "./entry.js";
@@ -27,8 +27,8 @@ export type ShardState = "open" | "paused" | "frozen" | "retired";
 const PAUSE_SENDER = MASTER_SHARD;
 const PauseState = { Running: 0, Paused: 1 } as const;
 /**
- * A shard that was restored from a backup is paused until an operator resumes it. The pause is stored as this key and
- * value in the shard's `received` map, which otherwise has the last message number from each sending shard.
+ * A shard that `restore --as` creates from a backup is paused until an operator resumes it. The pause is stored as this
+ * key and value in the shard's `received` map, which otherwise has the last message number from each sending shard.
  */
 export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 

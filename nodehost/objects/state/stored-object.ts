@@ -98,7 +98,7 @@ export interface CollectionHead {
   readonly born: number;
   /** Number of rows. */
   readonly size: number;
-  /** The highest integer key that was used. `append` continues above it. */
+  /** The highest number that was used as a key, rounded down. `append` continues above it. */
   readonly last: number;
 }
 

@@ -18,7 +18,8 @@ import { CachedSlot, type SlotCache } from "./slot-cache.js";
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
 /**
- * The memory that a change is assumed to take besides its value. Measuring it at every change would be too expensive.
+ * The memory that a change is assumed to take besides its value. The value's size is only estimated, because measuring
+ * the value at every change would be too expensive.
  */
 const CHANGE_BYTES = 400;
 
