@@ -3,8 +3,8 @@
  * and then TimeoutNow, which makes the target campaign immediately.
  *
  * Invariants (R19):
- * - TimeoutNow goes only to another voter that has the whole log on disk, and never while a membership change is still
- *   unapplied on the leader.
+ * - TimeoutNow goes only to another voter that has stored the whole log durably, and never while a membership change is
+ *   still unapplied on the leader.
  * - The leader's log does not grow during a transfer.
  * - Every transfer is reported exactly once.
  */

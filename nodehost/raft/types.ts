@@ -265,8 +265,8 @@ export interface Output {
 /**
  * The liveness of another member's host:
  * - `watching`: it has responded during the last election timeout, and monitors this host for the quiesced shards.
- * - `heard`: it has responded, but does not monitor this host.
- * - `silent`: it has not responded.
+ * - `heard`: it has responded during that time, but does not monitor this host.
+ * - `silent`: it has not responded during that time.
  */
 export type MemberHostLiveness = "watching" | "heard" | "silent";
 

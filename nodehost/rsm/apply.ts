@@ -9,8 +9,8 @@
  * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are given to it again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure is permanent and nothing more
  *   is applied.
- * - Results are checked on every replica, not only where a caller waits, so that a broken state machine fails on all
- *   replicas.
+ * - Results are checked on every replica, not only where a caller waits, so that a broken state machine fails in the
+ *   same way on all replicas.
  * - A full disk does not fail an on-disk state machine, which is reopened instead (MachineLost). Its memory may hold
  *   part of the batch, but its data on disk is intact.
  * - If an update finds damaged data, the on-disk state machine is only halted: its replica still stores entries and

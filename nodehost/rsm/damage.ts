@@ -1,6 +1,6 @@
 /**
  * Records that the data of a state machine is damaged. The replica's log is intact, so the replica keeps voting.
- * Whether it also serves reads depends on the other voters (engine/applying/damage-case.ts).
+ * Whether it also serves reads and sends snapshots depends on the other voters (engine/applying/damage-case.ts).
  *
  * Invariant: damage is never forgotten while the state machine is open.
  */

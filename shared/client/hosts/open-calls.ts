@@ -40,7 +40,8 @@ export interface CallLimit {
   readonly signal?: AbortSignal;
   /**
    * The call to which this attempt belongs. It is set only if the call is safe to repeat. The timeouts above then limit
-   * only the time without progress, and the host gets all the time that the whole call has left.
+   * only the time without progress, and the host gets the time that the whole call has left, up to
+   * `HOST_TIMEOUT_MAX_MS`. A host that only forwards the call gets just the limit of the attempt.
    */
   readonly parent?: RepeatableCall | undefined;
 }
@@ -49,7 +50,10 @@ export interface CallLimit {
 export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilMs"> {
   /** The time that the call had left when the current attempt began. */
   readonly remainingMs: number;
-  /** True if an earlier attempt of the call has failed; see `QueuedCall.isRetry`. */
+  /**
+   * True if an earlier attempt of the call has failed, unless overload has made this the call's last pass over the
+   * hosts. See `QueuedCall.isRetry`.
+   */
   readonly isRetry?: boolean;
   /**
    * Reports that the current attempt stays on an unresponsive host instead of moving to another host. The attempt

@@ -99,7 +99,8 @@ export function checkQueryOptions(check: OptionCheck, options: object | undefine
 export function checkChangeOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
-    // Reject a misspelled or unsupported `dryRun`: ignoring it would really make the change.
+    // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is misspelled, is not
+    // supported, or has a truthy value other than `true`.
     if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
       throw invalid(
         names["dryRun"] === true
