@@ -295,8 +295,8 @@ export const LIMITS = {
   peerDataSetsMax: 10_000,
   peerReplicasMax: 262_144,
   /**
-   * A host uses the messages of a peer or replica only after it has stored the sender's identity on disk. This is the
-   * maximum number of messages that are buffered per sender until then.
+   * A host uses the messages of a peer or replica only after its record of the sender's identity is durable. This is
+   * the maximum number of messages that are buffered per sender until then.
    */
   heldMessagesMax: 64,
   reportShardsMax: 200_000,

@@ -16,7 +16,10 @@ export interface CallSite {
   readonly stack?: unknown;
 }
 
-/** Captures the application's call site. `callee` is the Drumline function that the application has called. */
+/**
+ * Captures the application's call site. `callee` is the Drumline function that the application has called, and it must
+ * still be running.
+ */
 export function callSiteOf(callee: (...args: never) => unknown): CallSite {
   const site = {};
   Error.captureStackTrace(site, callee);

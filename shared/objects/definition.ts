@@ -399,8 +399,8 @@ export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<D
 export interface ObjectOptions {
   /**
    * If a command is repeated with the same key within five minutes, by any process, it does not run again and returns
-   * the first answer. This works like the `Idempotency-Key` header of HTTP. A key applies to one caller, object and
-   * command.
+   * the first answer. This option and the HTTP header `Idempotency-Key` are interchangeable. A key applies to one
+   * caller, object and command.
    */
   readonly idempotencyKey?: string | undefined;
   /** Aborts the handle's calls and watches. A command that was already sent rejects with outcome `unknown`. */
@@ -505,6 +505,6 @@ export type Reply<Value = unknown> =
 export interface Asked<Args extends readonly unknown[] = readonly unknown[]> {
   /** Key of the object that was asked. */
   readonly key: string;
-  /** The arguments that were passed to `ask`. */
+  /** The arguments that `ask` passed to the command of that object. */
   readonly args: Args;
 }

@@ -173,7 +173,7 @@ function hasPartOfMillisecond(time: string): boolean {
 
 /**
  * Decodes the array of a `$set`, `$map` or `$object` tag. Returns undefined if the array is invalid for the tag, or has
- * duplicate keys or values.
+ * a duplicate key or a duplicate member of a set.
  */
 function collectionOf(
   tag: string | undefined,

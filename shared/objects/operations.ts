@@ -600,7 +600,10 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
    * reached it, the call fails with DL_ERR_VERSION.
    */
   readonly level?: 3 | 4 | 7 | 8;
-  /** Set if a web server may send the operation on behalf of a user. The call must then pass `authorize`. */
+  /**
+   * Set if a web server may send the operation on behalf of a user. Set it only for an operation that the object's
+   * `authorize` checks.
+   */
   readonly isOpenToBrowsers?: true;
   /**
    * Set if the gRPC service must refuse the operation for a shard whose app is not replicated objects, such as a

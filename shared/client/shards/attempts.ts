@@ -151,7 +151,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
    */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
-  /** If set, the call is not retried after the current pass over the hosts, and then fails with this overload error. */
+  /**
+   * Set if this client's queue for a host has rejected this read. The read is then not retried after the current pass
+   * over the hosts, and fails with this overload error.
+   */
   #overload: OpError | undefined;
   /** A host has rejected an attempt for overload. */
   #wasOverloaded = false;
