@@ -75,7 +75,8 @@ export interface VoteMessage extends Header<typeof MessageType.Vote> {
   readonly lastIndex: Index;
   readonly lastTerm: Term;
   /**
-   * True if the leader requested this election (TimeoutNow). Voters then vote even though they have a current leader.
+   * True if the leader requested this election (TimeoutNow). Voters then consider the request even though they have a
+   * current leader.
    */
   readonly transfer: boolean;
 }

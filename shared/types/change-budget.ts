@@ -1,8 +1,8 @@
 /**
  * One memory budget for the uncommitted changes of all on-disk stores of a host. A change takes memory twice: in the
  * heap until its commit, and as a copy of its page in LMDB. LMDB keeps the page copies of its largest transaction until
- * the file is closed, so each store has a fixed share of the page budget and cannot use another store's share. The heap
- * budget is common to all stores, and is divided into shares only once it is used up.
+ * the file is closed, so each store has an equal share of the page budget and cannot use another store's share. The
+ * heap budget is common to all stores, and is divided into shares only once it is used up.
  *
  * Invariant: the budget only decides when a store commits, and never changes the effect of an entry.
  */

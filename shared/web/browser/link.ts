@@ -144,7 +144,7 @@ export class Link {
     else this.#listen("add");
   }
 
-  /** The time of the hosts. It does not depend on this machine's clock, which may be wrong. */
+  /** The time of the hosts. It does not depend on this machine's wall clock, which may be wrong. */
   get timeMs(): number {
     return performance.now() + this.#timeOffsetMs;
   }
