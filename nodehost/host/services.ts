@@ -333,8 +333,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime` to pass on the masters' time. That is known only once it has
-    // answered a report, so from then on let the shards use this host's time as it is.
+    // A custom master client may never call `learnTime`. Once it has answered a report, stop waiting for the masters' time.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);
