@@ -390,6 +390,8 @@ export class Replica
   /** False while the log is so busy that these additional commands would wait in it for too long. */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker();
+    // A new leader of an overloaded shard inherits a backlog, which its window would mistake for the base delay.
+    if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
     if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
     // the shard can overtake those that have filled it.

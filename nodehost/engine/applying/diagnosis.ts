@@ -73,6 +73,8 @@ export class ApplyDiagnosis {
   #standsSinceMs: TimeMs = 0;
   #overtakenMs: TimeMs | undefined;
   #isSlow = false;
+  /** This replica's delay at the previous `update`, which is when the other voters were last asked for theirs. */
+  #askedDelayMs = 0;
   #voters: Map<ReplicaId, VoterProgress & { readonly atMs: TimeMs }> | undefined;
 
   onAnswer(from: ReplicaId, progress: VoterProgress, nowMs: TimeMs): void {
@@ -91,6 +93,7 @@ export class ApplyDiagnosis {
     for (const [id, { atMs }] of this.#voters ?? [])
       if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#voters?.delete(id);
     this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
+    this.#askedDelayMs = symptoms.delayMs;
     const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= STALLED_MS;
     // A follower does not count as stuck while it saves or restores a snapshot, because it keeps no client waiting.
     const isStuck = nowMs - this.#standsSinceMs >= STUCK_MS && (isLeader || !isSnapshotting);
@@ -117,7 +120,9 @@ export class ApplyDiagnosis {
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;
-    return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));
+    // The answers are one poll old. If a long batch has begun since then, an equally slow voter would look much faster.
+    const comparedMs = Math.min(delayMs, this.#askedDelayMs);
+    return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= comparedMs && (voter.mayLead || !isLeader));
   }
 
   #staysSlow({ delayMs, sinceLateMs, isBehind, isHoldingBack }: ApplyMeasurements): boolean {

@@ -89,6 +89,8 @@ export class DelayedProposals {
       const { request } = proposal;
       const arrivedMs = request.deadlineMs - request.timeoutMs;
       const isLate = this.#obstacle === "backlog" && this.#wait.isTooLate(arrivedMs, request.deadlineMs, nowMs);
+      // Without this sample, a queue that is not served at all would have no estimate, and reject nothing on arrival.
+      if (isLate) this.#wait.onServed(0, nowMs - arrivedMs, nowMs);
       const verdict = isLate ? this.#overloadError(request, nowMs) : this.#submit(proposal, nowMs);
       if (typeof verdict === "string") {
         this.#obstacle = verdict;

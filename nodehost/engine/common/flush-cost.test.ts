@@ -31,3 +31,13 @@ test("a single slow append does not raise the estimate", () => {
     assert.equal(appendAll(cost, SIZES, 20, 2_000), 20);
   }
 });
+
+test("appends of equal size between two comparisons do not make the estimate start again", () => {
+  const cost = new FlushCost();
+  for (const bytes of [100_000, 400_000, 400_000, 400_000, 400_000]) cost.onAppend(bytes, 200);
+  assert.equal(cost.ms, 0);
+  cost.onAppend(100_000, 200);
+  assert.equal(cost.ms, 200);
+  cost.onAppend(100_000, 5);
+  assert.equal(cost.ms, 5);
+});

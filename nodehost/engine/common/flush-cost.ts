@@ -19,29 +19,32 @@ export class FlushCost {
   ms = 0;
   #lastBytes = 0;
   #lastTookMs = 0;
-  #lastGuessMs = 0;
-  #olderGuessMs = 0;
+  /** The last three guesses of the fixed cost, oldest first. */
+  #guessesMs: readonly [number, number, number] = [0, 0, 0];
 
   onAppend(bytes: number, tookMs: number): void {
     const guessMs = this.#guessMs(bytes, tookMs);
-    // Take the median of the last three guesses, because a single append can be slow, such as the first in a new
-    // segment. If the estimate is too high, admission control admits a whole backlog. If it is too low, it costs
-    // throughput.
-    const lowerMs = Math.min(this.#lastGuessMs, this.#olderGuessMs);
-    const higherMs = Math.max(this.#lastGuessMs, this.#olderGuessMs);
-    this.ms = Math.min(higherMs, Math.max(lowerMs, guessMs));
-    this.#olderGuessMs = this.#lastGuessMs;
-    this.#lastGuessMs = guessMs;
+    const [oldest, older, last] = this.#guessesMs;
+    // An append that allows no guess must not displace the earlier ones. It only shows that the cost is at most `tookMs`.
+    this.#guessesMs =
+      guessMs === undefined
+        ? [Math.min(oldest, tookMs), Math.min(older, tookMs), Math.min(last, tookMs)]
+        : [older, last, guessMs];
+    // Take the median, because a single append can be slow, such as the first in a new segment. If the estimate is too
+    // high, admission control admits a whole backlog. If it is too low, it costs throughput.
+    const [a, b, c] = this.#guessesMs;
+    this.ms = Math.min(Math.max(a, b), Math.max(Math.min(a, b), c));
     this.#lastBytes = bytes;
     this.#lastTookMs = tookMs;
   }
 
-  #guessMs(bytes: number, tookMs: number): number {
+  /** Returns undefined if this append cannot be compared with the previous one. */
+  #guessMs(bytes: number, tookMs: number): number | undefined {
     if (bytes <= SMALL_BYTES) return tookMs;
     const isComparable = Math.max(bytes, this.#lastBytes) > SIZE_RATIO_MIN * Math.min(bytes, this.#lastBytes);
     const slowdown = bytes > this.#lastBytes ? this.#lastTookMs / tookMs : tookMs / this.#lastTookMs;
     // If the smaller append took much longer than the larger one, something else delayed it, so do not compare them.
-    if (!isComparable || slowdown > SLOWDOWN_MAX) return Math.min(this.ms, tookMs);
+    if (!isComparable || slowdown > SLOWDOWN_MAX) return undefined;
     const msPerByte = Math.max(0, (tookMs - this.#lastTookMs) / (bytes - this.#lastBytes));
     return Math.max(0, Math.min(this.#lastTookMs, tookMs - msPerByte * bytes));
   }

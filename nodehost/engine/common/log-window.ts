@@ -151,6 +151,11 @@ export class LogAdmissionWindow {
     return this.#size + this.#reserved === 0;
   }
 
+  /** True once a batch has left the log. */
+  get isMeasured(): boolean {
+    return this.#measuredSize > 0;
+  }
+
   /** True if the last measured batch took long enough to matter to callers. */
   get isSlow(): boolean {
     return this.#measuredMs >= NOTICEABLE_MS;
@@ -169,35 +174,34 @@ export class LogAdmissionWindow {
     return this.isQuick(nowMs) || this.#fitsSlowLog(call, size, nowMs, stretch);
   }
 
+  /** Begins limiting without waiting for a measurement, because the caller knows that the log has a queue. */
+  expectQueue(nowMs: TimeMs): void {
+    this.#limitsUntilMs = nowMs + PERIOD_MS;
+  }
+
   /** True if entries pass through the log so quickly that it has room for any command. */
   isQuick(nowMs: TimeMs): boolean {
     return this.#delayMs(nowMs) < DELAY_MS_MIN && !this.#isLimiting(nowMs);
   }
 
-  #fitsSlowLog({ timeoutMs, deadlineMs }: CallDeadline, size: number, nowMs: TimeMs, stretch: number): boolean {
+  #fitsSlowLog(call: CallDeadline, size: number, nowMs: TimeMs, stretch: number): boolean {
+    const { timeoutMs, deadlineMs } = call;
     const isOverloaded = nowMs < this.#overloadEndMs;
     const delayMs = this.#delayMs(nowMs);
-    // A shorter log would not be faster, so only an overload is limited.
+    // If the flushes explain the delay, a shorter log would not be faster. Then only an overload is limited, and only in
+    // how fast the log may grow.
     const isFlushBound =
       this.#flush.ms >= NOTICEABLE_MS && Math.max(delayMs, this.#lastDelayMs) < FLUSHES_MAX * this.#flush.ms;
     if (isFlushBound && !isOverloaded) return true;
     if (!this.#isLimiting(nowMs) && !this.#hasQueue(delayMs, timeoutMs)) return true;
-    const urgentMs = Math.min(this.#urgentMs, deadlineMs);
-    const waitedShare = 1 - (deadlineMs - nowMs) / timeoutMs;
-    const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
-    const wantedSize = this.#wantedMs(deadlineMs - nowMs, isOverloaded) * perMs;
-    const safeSize = SAFE_SHARE * (urgentMs - nowMs) * perMs;
-    const grownSize = GROWTH_MAX * this.#measuredSize;
-    const usualLimit = stretch * (isFlushBound ? grownSize : Math.min(grownSize, wantedSize));
-    const limit = isFlushBound
-      ? usualLimit
-      : Math.min(safeSize, isOverloaded ? usualLimit : this.#burstLimit(usualLimit, size, waitedShare));
+    const limit = isFlushBound ? stretch * GROWTH_MAX * this.#measuredSize : this.#limitFor(call, size, nowMs, stretch);
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
-    if (fits) this.#urgentMs = urgentMs;
+    if (fits) this.#urgentMs = Math.min(this.#urgentMs, deadlineMs);
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
-    if (waitedShare > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom) && !this.isStalled(nowMs)) {
+    const hasWaitedLong = waitedShareOf(call, nowMs) > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom);
+    if (hasWaitedLong && !this.isStalled(nowMs)) {
       const endMs = nowMs + Math.min(OVERLOAD.timeouts * timeoutMs, OVERLOAD.msMax);
       this.#overloadEndMs = Math.max(this.#overloadEndMs, endMs);
     }
@@ -258,11 +262,20 @@ export class LogAdmissionWindow {
     this.#size = this.#batches.reduce((sum, { size }) => sum + size, 0);
   }
 
-  /** The limit during a burst, for a command that has waited for the fraction `waitedShare` of its timeout. */
-  #burstLimit(usualLimit: number, size: number, waitedShare: number): number {
-    const grow = (from: number, to: number): number => from + (to - from) * Math.max(0, waitedShare);
-    if (this.#owner === "host") return usualLimit * grow(1, AGING_FACTOR);
-    return Math.max(usualLimit, size * grow(COMMANDS_MIN.fresh, COMMANDS_MIN.due));
+  /** The size up to which a log with a queue may be filled when this command enters it. */
+  #limitFor(call: CallDeadline, size: number, nowMs: TimeMs, stretch: number): number {
+    const isOverloaded = nowMs < this.#overloadEndMs;
+    const perMs = Math.min(this.#measuredSize / this.#measuredMs, this.#meanSize / this.#meanMs);
+    const wantedSize = this.#wantedMs(call.deadlineMs - nowMs, isOverloaded) * perMs;
+    const usualSize = stretch * Math.min(GROWTH_MAX * this.#measuredSize, wantedSize);
+    const safeSize = SAFE_SHARE * (Math.min(this.#urgentMs, call.deadlineMs) - nowMs) * perMs;
+    if (isOverloaded) return Math.min(safeSize, usualSize);
+    const grow = (from: number, to: number): number => from + (to - from) * waitedShareOf(call, nowMs);
+    const burstSize =
+      this.#owner === "host"
+        ? usualSize * grow(1, AGING_FACTOR)
+        : Math.max(usualSize, size * grow(COMMANDS_MIN.fresh, COMMANDS_MIN.due));
+    return Math.min(safeSize, burstSize);
   }
 
   /** How long entries currently stay in the log; 0 if it is empty. */
@@ -290,7 +303,7 @@ export class LogAdmissionWindow {
   }
 
   /** The fixed cost of a batch: the base delay minus the time for the entries themselves, which batching does not save. */
-  get #perBatchMs(): number {
+  #perBatchMs(): number {
     const fixedMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
     // A synchronous `update` blocks the event loop, and so makes flushes appear slow. The measured flush time is
     // therefore used only until much larger batches have shown what batching really saves.
@@ -302,7 +315,7 @@ export class LogAdmissionWindow {
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
     // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
     // worth more than the last bit of throughput.
-    const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs, isOverloaded ? leftMs / 2 : leftMs);
+    const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), isOverloaded ? leftMs / 2 : leftMs);
     return Math.max(
       PIPELINE_FACTOR * this.#baseMs,
       batchingMs,
@@ -362,4 +375,9 @@ export class LogAdmissionWindow {
     this.#baseMs = ms;
     this.#baseSize = size;
   }
+}
+
+/** The fraction of its timeout for which a call has waited. */
+function waitedShareOf({ timeoutMs, deadlineMs }: CallDeadline, nowMs: TimeMs): number {
+  return Math.max(0, 1 - (deadlineMs - nowMs) / timeoutMs);
 }

@@ -27,14 +27,15 @@ const LEADERS_EVEN_MS = 6_000;
 /** Starts a system with the shards and the storage of the workload. Its resources are not limited yet. */
 export function openFor(seed: number, { shards, resources, streams }: Workload): Promise<LoadRun> {
   const storage = Number.isFinite(resources.lmdbBytesPerSecond) ? "disk" : "memory";
-  // A burst reaches `update` as one batch. If that blocks a host for longer than `downAfter`, the host is rightly down.
+  // A burst reaches `update` as one batch, and so does the log that a new replica replays. If that blocks a host for longer
+  // than `downAfter`, the host is rightly down.
   const patience = streams.some(blocksForSeconds) ? { downAfterMs: 30_000 } : {};
   // The capacity is known only if all shards share the same hosts. A fourth host lets the masters replace a replica.
   return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...patience }, { shards, storage });
 }
 
-function blocksForSeconds({ shape, kind, isAsync, costMs, startsMs }: Stream): boolean {
-  return shape !== "open loop" && kind === "propose" && !isAsync && startsMs.length * costMs > 4_000;
+function blocksForSeconds({ kind, isAsync, costMs, startsMs }: Stream): boolean {
+  return kind === "propose" && !isAsync && startsMs.length * costMs > 4_000;
 }
 
 function specOf({ kind, costMs, isAsync, bytes, timeoutMs, keys, clients }: Stream, number: number): CallSpec {

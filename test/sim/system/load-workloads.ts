@@ -60,10 +60,10 @@ const FAST: Resources = {
 /** The model queues must answer every call within this share of its timeout. */
 const ORDINARY_SHARE = 0.8;
 /**
- * The manual asks for more margin for a pool beside an asynchronous `update`. That answers whole batches at once, and the
- * pool's next calls can join the batch of an earlier call.
+ * The manual asks for more margin with an asynchronous `update`. It answers a whole batch at once, and later calls can join
+ * the batch of an earlier call.
  */
-const ASYNC_POOL_SHARE = 0.6;
+const ASYNC_ORDINARY_SHARE = 0.6;
 /** The streams are also modelled this far apart, so that none is quick only because it just misses another. */
 const SHIFTS_MS = [0, -130, 130, -470, 470, -1_100, 1_100];
 /** What a command adds to its padding in the log: its key and id, and for an object its state. */
@@ -182,6 +182,9 @@ function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, 
   // A large command of a leader on another host can enter a slow log ahead of the commands that wait for that log.
   const large = all.filter((other) => other !== stream && other.bytes >= 1_000_000);
   const overtakenMs = Math.max(0, ...large.map((other) => (1_000 * other.bytes) / resources.logBytesPerSecond));
+  // Large commands reach an asynchronous `update` in several batches. A later burst can join the last of them.
+  const joining = all.filter((other) => other !== stream && other.isAsync && other.shape === "burst");
+  const joinedMs = stream.isAsync && bytes >= 100_000 ? Math.max(0, ...joining.map((o) => o.count * o.costMs)) : 0;
   const travelMs = (open: number): number =>
     connectMs +
     discoveryMs +
@@ -189,6 +192,7 @@ function modelOf(stream: DrawnStream, all: readonly DrawnStream[], { resources, 
     bunchingMs +
     blockedMs +
     overtakenMs +
+    joinedMs +
     sameObjectMs +
     commitMs -
     batchMsOf(resources) +
@@ -240,8 +244,7 @@ export function drawOrdinary(seed: number): Workload {
     // The calls that other streams make through the same client wait behind the overtaken calls.
     latencies.push(drawn.map((other) => (other.clients > 0 ? (longestMs[i] ?? 0) : 0)));
   }
-  const hasAsyncPool = drawn.some(({ isAsync }) => isAsync) && drawn.some(({ shape }) => shape === "pool");
-  const share = hasAsyncPool ? ASYNC_POOL_SHARE : ORDINARY_SHARE;
+  const share = drawn.some(({ isAsync }) => isAsync) ? ASYNC_ORDINARY_SHARE : ORDINARY_SHARE;
   const streams = drawn.map((stream, i) => {
     const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / share;
     return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * (slacks[i] ?? 1))) };
