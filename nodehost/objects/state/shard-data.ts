@@ -96,7 +96,7 @@ export interface LegacyIndexState extends IndexDeclaration {
   readonly next: string | undefined;
   /** The number of objects that the index build has processed. */
   readonly filled: number;
-  /** The number of objects that the build has left out because an index function threw, and the first such error. */
+  /** The number of objects that the build has left out because an index function or `migrate` threw, and the first such error. */
   readonly failed: number;
   readonly error: string;
 }
