@@ -60,16 +60,13 @@ const BATCHING_FACTOR = 40;
  */
 const SAFE_SHARE = 0.9;
 /**
- * During a burst, the host's limit for a command grows while the command waits, to this multiple at its deadline.
- * Entries from leaders on other hosts enter the host's log without admission, and would otherwise keep it full.
+ * During a burst, the limit for a command grows while the command waits, by up to this factor at its deadline.
+ * - A host multiplies its usual limit. Entries from leaders on other hosts enter the host's log without admission, and
+ *   would otherwise keep it full.
+ * - A replica multiplies the command's size, so that its log can hold several such commands. Otherwise a base delay that
+ *   is out of date could keep the log at one or two commands, and the measured throughput would never rise.
  */
-const AGING_FACTOR = 24;
-/**
- * During a burst, a replica's log may hold at least this many commands of the size of the waiting one: `fresh` when the
- * command arrives, and `due` at its deadline. With one command at a time, the leader would be idle while its followers
- * apply an expensive command. And if the base delay is out of date, the measured throughput would never rise.
- */
-const COMMANDS_MIN = { fresh: 2.5, due: 8 };
+const AGING_FACTOR = { host: 24, replica: 8 };
 /**
  * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
  * limit is then stricter. The overload ends when no caller has waited for the fraction `lastsFrom` for a period of `timeouts`
@@ -198,6 +195,8 @@ export class LogAdmissionWindow {
     const fits = this.#size + this.#reserved + Math.min(size, limit / 2) <= limit;
     if (fits) this.#urgentMs = Math.min(this.#urgentMs, deadlineMs);
     if (fits || this.isEmpty || this.#needsProbe(nowMs)) return true;
+    // One command at a time would leave the leader idle while its followers apply an expensive command.
+    if (!isOverloaded && this.#owner === "replica" && this.#holdsOneLike(size)) return true;
     // Keep limiting for a while: once commands are waiting, one moment with a short delay must not let all of them in.
     this.#limitsUntilMs = nowMs + PERIOD_MS;
     const hasWaitedLong = waitedShareOf(call, nowMs) > (isOverloaded ? OVERLOAD.lastsFrom : OVERLOAD.beginsFrom);
@@ -270,12 +269,13 @@ export class LogAdmissionWindow {
     const usualSize = stretch * Math.min(GROWTH_MAX * this.#measuredSize, wantedSize);
     const safeSize = SAFE_SHARE * (Math.min(this.#urgentMs, call.deadlineMs) - nowMs) * perMs;
     if (isOverloaded) return Math.min(safeSize, usualSize);
-    const grow = (from: number, to: number): number => from + (to - from) * waitedShareOf(call, nowMs);
-    const burstSize =
-      this.#owner === "host"
-        ? usualSize * grow(1, AGING_FACTOR)
-        : Math.max(usualSize, size * grow(COMMANDS_MIN.fresh, COMMANDS_MIN.due));
-    return Math.min(safeSize, burstSize);
+    const aging = 1 + (AGING_FACTOR[this.#owner] - 1) * waitedShareOf(call, nowMs);
+    return Math.min(safeSize, Math.max(usualSize, aging * (this.#owner === "host" ? usualSize : size)));
+  }
+
+  /** True if the log contains a single command of about this size. */
+  #holdsOneLike(size: number): boolean {
+    return this.#reserved === 0 && this.#batches.length === 1 && Math.abs(this.#size - size) < size / 2;
   }
 
   /** How long entries currently stay in the log; 0 if it is empty. */

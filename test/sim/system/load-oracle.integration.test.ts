@@ -5,7 +5,7 @@ import { openFor, playOrdinary, playOverload } from "./load-oracle.js";
 import { describeWorkload, drawOrdinary, drawOverload, type OverloadShape } from "./load-workloads.js";
 
 /** Between them, these have bursts on a warm host, slow flushes, pools, mixed costs, and commands of 4 MB. */
-const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109, 20_037, 20_050, 20_706, 30_154, 30_254, 50_116, 50_164];
+const ORDINARY_SEEDS = [9, 13, 34, 45, 52, 109, 20_037, 20_050, 20_706, 30_154, 30_254, 50_116, 50_164, 90_476];
 
 const OVERLOADS: readonly Partial<OverloadShape>[] = [
   { bottleneck: "update", clients: 20 },

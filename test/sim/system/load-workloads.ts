@@ -60,10 +60,10 @@ const FAST: Resources = {
 /** The model queues must answer every call within this share of its timeout. */
 const ORDINARY_SHARE = 0.8;
 /**
- * The manual asks for more margin with an asynchronous `update`. It answers a whole batch at once, and later calls can join
- * the batch of an earlier call.
+ * The manual asks for more margin in two cases. An asynchronous `update` answers a whole batch at once, and later calls can
+ * join the batch of an earlier call. And if a pool fills the windows of several clients, their calls overtake each other.
  */
-const ASYNC_ORDINARY_SHARE = 0.6;
+const REDUCED_SHARE = 0.6;
 /** The streams are also modelled this far apart, so that none is quick only because it just misses another. */
 const SHIFTS_MS = [0, -130, 130, -470, 470, -1_100, 1_100];
 /** What a command adds to its padding in the log: its key and id, and for an object its state. */
@@ -244,7 +244,8 @@ export function drawOrdinary(seed: number): Workload {
     // The calls that other streams make through the same client wait behind the overtaken calls.
     latencies.push(drawn.map((other) => (other.clients > 0 ? (longestMs[i] ?? 0) : 0)));
   }
-  const share = drawn.some(({ isAsync }) => isAsync) ? ASYNC_ORDINARY_SHARE : ORDINARY_SHARE;
+  const hasSharedPool = canFillWindow(drawn) && drawn.some(({ shape, clients }) => shape === "pool" && clients > 1);
+  const share = hasSharedPool || drawn.some(({ isAsync }) => isAsync) ? REDUCED_SHARE : ORDINARY_SHARE;
   const streams = drawn.map((stream, i) => {
     const leastMs = Math.max(...latencies.map((longestMs) => longestMs[i] ?? 0)) / share;
     return { ...stream, timeoutMs: Math.ceil(Math.max(1_000, leastMs * (slacks[i] ?? 1))) };
