@@ -90,8 +90,8 @@ export const CLIENT: readonly Mutant[] = [
   {
     id: "admission-never-limits-the-log",
     file: "nodehost/engine/common/log-window.ts",
-    find: "delayMs < DELAY_MS_MIN ||",
-    replace: "delayMs < 1_000 * DELAY_MS_MIN ||",
+    find: "this.#delayMs(nowMs) < DELAY_MS_MIN &&",
+    replace: "this.#delayMs(nowMs) < 1_000 * DELAY_MS_MIN &&",
     invariant: "commands are applied after their callers have given up (O2)",
     tests: ORACLE,
   },
