@@ -51,8 +51,8 @@ export const LIMITS = {
   logSegmentsPinned: 8,
   /**
    * Limits on the number of log segments that the entries which are still needed may fill. Above `logSegmentsLive`, the
-   * replicas with the most entries reject proposals. Above `logSegmentsLiveMax`, those replicas also reject entries
-   * from leaders on other hosts.
+   * replicas whose entries use the most space reject proposals. Above `logSegmentsLiveMax`, those replicas also reject
+   * entries from leaders on other hosts.
    */
   logSegmentsLive: 10,
   logSegmentsLiveMax: 14,
@@ -150,7 +150,7 @@ export const LIMITS = {
   dataCheckIntervalMs: 7 * 24 * 3_600_000,
   /** The lowest value that may be configured for the time between two data checks. */
   dataCheckIntervalMsMin: 1_000,
-  /** Rate at which the periodic data check reads from disk. */
+  /** Rate at which a data check reads from disk: the periodic check, the check after a crash, or that of a scrub. */
   dataCheckBytesPerSecond: 100_000_000,
   /**
    * Maximum sizes: the first for the state of one replicated object, the second for the arguments of a message or the
@@ -242,8 +242,8 @@ export const LIMITS = {
    */
   backupStallMs: 300_000,
   /**
-   * Total size of the stored answers of one shard. Above it, the shard refuses commands from the callers whose answers
-   * use the most space.
+   * Total size of the stored answers of one shard. Above it, the shard refuses commands for the clients and objects
+   * whose answers use the most space, and later for their callers too.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
@@ -253,7 +253,8 @@ export const LIMITS = {
    */
   objectMessagesBytesMax: 64 * 1024 * 1024,
   /**
-   * Size of a shard's failed messages. Above it, the objects with the most failed messages accept no further messages.
+   * Size of a shard's failed messages. Above it, the objects whose failed messages use the most space accept no further
+   * messages.
    */
   objectParkedBytesMax: 128 * 1024 * 1024,
   /**
@@ -312,7 +313,10 @@ export const LIMITS = {
   wireNameCharsMax: 256,
   /** Length of free text in control messages. The sender truncates longer text, the receiver refuses it. */
   wireTextCharsMax: 4096,
-  /** Maximum length of the lists in a host's report: its labels, its apps, and the peers that do not respond to it. */
+  /**
+   * Maximum length of a list in control messages, such as a host's labels, its apps, or the peers that do not respond
+   * to it.
+   */
   wireListMax: 10_000,
   /** Members of one shard in control messages. */
   wireMembersMax: 1000,

@@ -37,7 +37,7 @@ export class SortedKeys {
     if (chunk.length === 0) this.#chunks.splice(at, 1);
   }
 
-  /** Replaces the key `old` with `key`, which must sort at the same position. */
+  /** Replaces `old`, which must be in the set, with `key`, which must sort at the same position. */
   replace(old: string, key: string): void {
     const chunk = this.#chunks[this.#chunkOf(old)] ?? [];
     chunk[placeOf(old, chunk)] = key;

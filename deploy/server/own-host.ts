@@ -46,7 +46,7 @@ function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode:
         try {
           copy = decode(encode(message));
         } catch (error) {
-          // As in gRPC, an encoding error ends the stream, and does not crash the process.
+          // As in gRPC, an error in encoding or decoding ends the stream, and does not crash the process.
           const failure = Object.assign(new Error(), statusOf(error));
           peer().destroy(failure);
           return done(failure);

@@ -160,7 +160,7 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
   warn(logger, {}, `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`);
 }
 
-/** Reads the id of the deployment, or creates an id if the directory is new. */
+/** Reads the id of the deployment. In a new directory, creates the deployment by storing its id in serve.json. */
 async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { random }: Env): Promise<number> {
   const paths = servePaths(data);
   const file = await readServeFile(data);

@@ -15,8 +15,9 @@ import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
- * Number of shard ids to skip if hosts are silent when the masters are rebuilt from a backup. Shards that were created
- * after the backup may exist only on these hosts, and their ids must not be assigned to new shards.
+ * Number of shard ids to skip if hosts are silent when a recovery of the masters is confirmed. Shards that the
+ * recovered shard 0 does not know, such as those created after the backup, may exist only on these hosts. Their ids
+ * must not be assigned to new shards.
  */
 const IDS_LEFT_OUT = 1_000_000;
 const LINES_MAX = 100;

@@ -1,5 +1,5 @@
 /**
- * The admin calls that restore a backup into a new keyspace, which the code calls a "copy"
+ * The admin calls that restore a backup into a new keyspace or a new single shard, which the code calls a "copy"
  * (master/db/state/restored-keyspaces.ts). The caller has the backup, and uploads each shard to the host that the
  * RestoreCopy reply names. The caller repeats RestoreCopy until the restore is complete, so an interrupted restore can
  * be continued.

@@ -240,9 +240,10 @@ export function isBackupName(name: string): boolean {
 
 /**
  * Removes old backups after a complete backup, and returns their names. It keeps the newest `made.keep` complete
- * backups of the same kind (full, or masters only), and removes the backups that are older than these. That applies
- * both to the directory `base` and to other masters (`elsewhere`). The new backup counts as the newest whatever its
- * name is, because the clock may have been set back.
+ * backups of the same kind (full, or masters only), and removes the backups that are older than these, except that a
+ * backup of the masters only never causes the removal of a full one. That applies both to the directory `base` and to
+ * other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the clock may have
+ * been set back.
  */
 export async function prune(
   files: Files,

@@ -142,7 +142,7 @@ export function finishOperation(state: MasterState, c: Finish): CommandResult {
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {
   // A failed split says nothing about the members, so it is counted for the keyspace and not for the shard.
   if (operation.kind === "split") return shard.failure;
-  // A `remove` operation may only be cleaning up after a failed operation, so its success does not reset the failure
+  // A `remove` operation might just be cleaning up after a failed operation, so its success does not reset the failure
   // count.
   if (c.state === "done" && operation.kind !== "remove") return undefined;
   if (c.state !== "failed") return shard.failure;

@@ -61,7 +61,7 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
 
 /**
  * Returns the result of the command if its client key (an idempotency key) or its shard name is already in use. Returns
- * undefined if a new shard can be created.
+ * undefined if neither is in use.
  */
 function existingShard(state: MasterState, c: CreateShard): CommandResult | undefined {
   const byKey = c.clientKey === "" ? undefined : state.shards.get(state.clientKeys.get(c.clientKey) ?? 0);

@@ -121,8 +121,8 @@ export class FailureDetector {
 
   /**
    * Tells the detector which hosts are in maintenance. A master that does not lead calls this instead of `setHosts`.
-   * Without it, that master would record a host's restarts during a maintenance as failures, and hold them against the
-   * host once it leads.
+   * Without it, that master would record a host's restarts and outages during a maintenance as failures, and hold them
+   * against the host once it leads.
    */
   setMaintenances(hosts: Iterable<RegisteredHost>): void {
     for (const { hostId, maintenance } of hosts)
@@ -131,8 +131,8 @@ export class FailureDetector {
 
   /**
    * Records how many shards have a known leader in current reports. A new leading master first waits for reports (its
-   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when most hosts have reported and most shards have
-   * a known leader.
+   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when most shards have a known leader, and either
+   * most hosts have reported or only one machine is missing.
    *
    * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
    * before `warmUpMs` has passed. It is false for masters that were restored from a backup.

@@ -139,8 +139,8 @@ export type ModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }
   | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
   /**
-   * A large outage, with the silent hosts: those in `running` answer on their API port, and those in `gone` do not.
-   * Both lists are empty once all hosts are back.
+   * A large outage, with the silent hosts that the masters still wait for: those in `running` answer on their API port,
+   * and those in `gone` do not. Both lists are empty once all hosts are back.
    */
   | { readonly kind: "outage"; readonly gone: readonly HostId[]; readonly running: readonly HostId[] }
   | { readonly kind: "failingAlike"; readonly hostIds: readonly HostId[] }

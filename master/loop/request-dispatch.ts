@@ -29,7 +29,10 @@ export class Dispatcher {
     this.#deploymentId = deploymentId;
   }
 
-  /** The results of requests that hosts have rejected, by request id. They are only used for explanations. */
+  /**
+   * The results of requests that hosts have rejected or failed to carry out, by request id. They are only used for
+   * explanations.
+   */
   get refusals(): ReadonlyMap<string, HostResult> {
     return this.#refusals;
   }

@@ -4,8 +4,9 @@
  *
  * Invariants:
  * - An answer counts only if it has the ids of the host and of the deployment.
- * - An answer does not count as a report, and never causes an action. It can only prevent one: it keeps the masters
- *   from declaring a quorum lost, giving up a replica or removing the host.
+ * - An answer does not count as a report. It keeps the masters from declaring a quorum lost, giving up a replica or
+ *   removing the host. It leads to an action only if the host stays silent on NATS for `downMs` (cut-off-leaders.ts,
+ *   and `trackStranded` in member-facts.ts).
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";

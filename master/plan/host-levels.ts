@@ -1,7 +1,7 @@
 /**
- * Derives from the versions of the hosts how high the feature level may rise. From FIRST_LEVEL_REQUIRING_HOSTS on, a level must be
- * supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries of object shards
- * that it does not understand, and could then become the leader with a stale state.
+ * Derives from the versions of the hosts how high the feature level may rise. From FIRST_LEVEL_REQUIRING_HOSTS on, a
+ * level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries of
+ * object shards that it does not understand, and could then become the leader with a stale state.
  *
  * Invariants: the level never rises above the level of any host that has a member or may get one. A silent host with
  * members counts as old, because it may return with any version. A host gets no replicas if it is below the current

@@ -88,8 +88,8 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
 }
 
 /**
- * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if the
- * voters that can still store entries are too few for a quorum.
+ * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if full
+ * hosts leave too few voters and witnesses that can store entries for a quorum.
  */
 function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
@@ -118,7 +118,7 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
 
 /**
  * Infers whether a replica refuses writes, for a host of an older version that only reports whether its disk or heap is
- * full. With these versions, a full heap on any member stops the shard.
+ * full. With these versions, a full heap on any member except a witness stops the shard.
  */
 function guessedRefusal(
   { fullHosts }: PlanContext,
@@ -134,8 +134,8 @@ function guessedRefusal(
 }
 
 /**
- * True if a current report shows a leader, or the last reported leader is presumed to lead although its host's reports
- * are missing. This check is cheaper than assessing the shard's quorum, writes and spread as well.
+ * True if a current report shows a leader, or a leader is presumed although no current report of its own host shows it
+ * (`unheardLeader`). This check is cheaper than assessing the shard's quorum, writes and spread as well.
  */
 export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;

@@ -1,6 +1,6 @@
 /**
  * Defines every reason why a shard, an operation or the whole planner waits. docs/internals/masters.md lists what ends
- * each kind of wait, and wait-text.ts has the sentences for operators. Waits that end in the same way share a kind, and
+ * each kind of wait, and wait-text.ts has the sentences for operators. All waits of one kind end in the same way, and
  * differ only in their data.
  *
  * The planner's rules branch only on the kind of a wait. The strings in a wait are names, stored reasons, or evidence
@@ -96,7 +96,7 @@ type OperationWait =
   | Case<"newcomerBehind", { replicaId: ReplicaId }>
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>
-  /** `isHopeless` is true if a majority of the initial members cannot start. */
+  /** `isHopeless` is true if so many initial members cannot start that the others are no quorum. */
   | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
   | Case<"lossUnproven", { evidence: string }>
   | Case<"splitPrepare", { awaits: AwaitedSplitStep }>

@@ -7,12 +7,12 @@ const NAMED_MAX = 5;
 export interface HostFaults {
   /** Number of hosts whose replicas are replaced because they keep failing. */
   readonly failing: number;
-  /** Number of hosts that are avoided because a snapshot transfer to them has failed. */
+  /** Number of hosts that are avoided because an operation that adds a replica to them has recently failed. */
   readonly badTargets: number;
   readonly lines: string[];
 }
 
-/** Counts and describes the hosts that keep failing, and those to which a snapshot transfer has failed. */
+/** Counts and describes the hosts that keep failing, and those to which a replica could not be added. */
 export function hostFaults(view: PlanView): HostFaults {
   const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
   const failing = hosts.filter(({ fails }) => fails);

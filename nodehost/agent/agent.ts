@@ -29,7 +29,8 @@ export interface AgentOptions {
 
 /**
  * Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval after
- * the last request of the masters (`poke`). It also applies while the host is connecting to a new peer.
+ * the last `poke`, which a request of the masters causes, for example. It also applies while the host is connecting to
+ * a new peer.
  */
 const STARTING_MS = 200;
 /**

@@ -28,8 +28,8 @@ interface Sent {
 }
 
 /**
- * Removes the membership from the report row of a follower, because its leader reports the membership too. The
- * membership is the largest part of a report, and of what the masters store.
+ * Removes the membership from the report row of a follower that knows its leader, because that leader reports the
+ * membership too. The membership is the largest part of a report, and of what the masters store.
  */
 export function omitFollowerMembership(row: ClusterInfo): ClusterInfo {
   if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;

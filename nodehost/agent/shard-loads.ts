@@ -18,13 +18,14 @@ import type { StateMachineSizeCache } from "./machine-sizes.js";
 /** Length of a measurement window. It is long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
 /**
- * A shard of objects ends its measurement window early once it has written this many bytes and this much time has
- * passed. Otherwise an import could grow the shard past its split size before the masters hear of it.
+ * A shard of objects ends its measurement window early once it has written this many bytes to its log and this much
+ * time has passed. Otherwise an import could grow the shard past its split size before the masters hear of it.
  */
 const SHORT_WINDOW = { bytes: 2_000_000, ms: 1_000 };
 
 /**
- * A value is reported again only if its change exceeds both this threshold and a quarter of the last reported value.
+ * A change of a value is noticeable if it exceeds both this threshold and a quarter of the last reported value. The
+ * shard's whole load is then reported again.
  */
 const NOTICEABLE = {
   writesPerSecond: 1,

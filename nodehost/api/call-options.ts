@@ -5,8 +5,8 @@ export interface CallOptions {
   /** Cancels the call. A command that was already sent may still take effect. */
   readonly signal?: AbortSignal;
   /**
-   * True if the caller is a network client, which can retry on another host. The call then fails instead of waiting for
-   * a stalled replica or for the end of a leader transfer. @internal
+   * True if the caller can retry on another host, as a network client or any caller of an object can. The call then
+   * fails instead of waiting for a stalled replica or for the end of a leader transfer. @internal
    */
   readonly isRemote?: boolean;
 }

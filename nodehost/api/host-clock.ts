@@ -3,8 +3,8 @@
  * even if the clocks of their machines do not. Without masters it is the clock of the machine at the start of the host,
  * advanced by its monotonic clock: later steps of the machine's clock do not matter.
  *
- * Invariant: in a deployment of several machines, one machine's clock never becomes a shard's time, not even after a
- * timeout. While the masters provide no time, a shard derives it from the clocks of its voters' machines.
+ * Invariant: in a deployment of several machines, no timeout makes a shard fall back to the clock of this machine.
+ * While the masters provide no time, a shard derives it from the clocks of its voters' machines.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -40,7 +40,7 @@ export interface Parts {
   readonly clock: HostClock;
   /**
    * Replaces the host's deployment id, after storing the new id durably. Defined only if the host has the default id
-   * because no id was configured.
+   * and neither the configuration nor the masters have chosen that id.
    */
   readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */

@@ -149,7 +149,8 @@ export class Readiness {
   }
 
   /**
-   * False if the replica was deleted, removed from its shard, replaced by another one, or stopped by an admin request.
+   * False if the replica was deleted, removed from its shard, replaced by another one, or stopped on request, whether
+   * by the masters, an operator or the application.
    */
   #shouldRun(pending: Pending, replica: Replica | undefined): boolean {
     const { logDb, engine } = this.#options;

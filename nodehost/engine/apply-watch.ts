@@ -3,9 +3,9 @@
  * leaderships away. Raft does not notice such replicas, because they keep sending heartbeats and acknowledging entries.
  * This works without a master.
  *
- * A replica that makes no progress, or often applies late, asks the other voters for their progress, and
- * applying/diagnosis.ts compares the answers. A replica also asks if its state machine is damaged
- * (applying/damage-case.ts), or if it is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
+ * A replica that makes no progress on its committed entries, or often applies late, asks the other voters for their
+ * progress, and applying/diagnosis.ts compares the answers. A replica also asks them when its state machine is damaged
+ * (applying/damage-case.ts), or when it is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
  * and the queries do not wake a quiesced shard.
  */
 
@@ -101,9 +101,9 @@ export class ApplyProgressMonitor {
   }
 
   /**
-   * Answers another voter's query about the apply progress of `replica`. A damaged replica does not answer, because it
-   * could not take over from the asking replica. The caller flushes the transport, once for all queries that arrived in
-   * one network frame.
+   * Answers another voter's query about the apply progress of `replica`. A damaged replica does not answer, because an
+   * answer would count as evidence of a healthy voter that can serve better. The caller flushes the transport, once for
+   * all queries that arrived in one network frame.
    */
   onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
     if (!replica.serving || replica.rsm.damage !== undefined) return;

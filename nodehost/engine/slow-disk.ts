@@ -11,8 +11,8 @@ import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
 /**
- * At most this many leaderships are transferred during the first slow append, as a trial of whether another host's disk
- * is really faster.
+ * During the first slow append, at most this many leaderships are transferred as a trial of whether another host's disk
+ * is really faster. The rest follow only if the trial confirms that, or if the append hangs.
  */
 const FIRST_TRIALS = 16;
 

@@ -97,8 +97,8 @@ export class TurnLoop {
   }
 
   /**
-   * Updates the replica's deadline and its state in `HostWatch`. Must be called after the replica has handled any
-   * input.
+   * Updates the replica's deadline and its state in `HostWatch`. Must be called after every activity of the replica,
+   * whether it was caused by input or by a deadline.
    */
   #settle(replica: Replica): void {
     this.#parts.hosts.track(replica);

@@ -53,8 +53,8 @@ export interface ServicesContext {
   readonly contacts: PeerConnectivityCheck;
   readonly takeDeployment: Parts["takeDeployment"];
   /**
-   * Resolves when the identity checks of the restarted replicas have ended: the peers have said whether they know those
-   * replicas on another data directory, or could not be asked.
+   * Resolves when the identity checks of the restarted replicas have ended: the peers have answered, or could not be
+   * asked. A peer may know that this data directory is an old copy, or know a replica on another directory.
    */
   readonly asked: () => Promise<void>;
 }
@@ -333,7 +333,8 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime`. Once it has answered a report, stop waiting for the masters' time.
+    // A custom master client may never call `learnTime`. Once it has answered a report, stop waiting for the masters'
+    // time.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);

@@ -145,7 +145,7 @@ type CheckTarget = Pick<LiveCheckOptions, "db" | "directory" | "idle">;
 
 /** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
 class Checks {
-  /** True until a check has passed after a crash. */
+  /** True if the file was opened unchecked after a crash, and no check has passed since. */
   isDue: boolean;
   readonly #mark: InUseMarkerFile;
   readonly #target: CheckTarget;

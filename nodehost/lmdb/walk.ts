@@ -2,8 +2,9 @@
  * Tests in a child process whether an LMDB environment can be read and written. This test is called a walk. LMDB maps
  * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. The
  * child (walk-main.ts) reads all data of a temporary copy, and commits to the copy a few times, because only changes
- * read the list of free pages. If no copy can be made, the child uses the original and aborts its change. Run the walk
- * before opening an environment: damage then becomes an error, instead of a host that crashes at every start.
+ * read the list of free pages. If the file is too large to copy (LIMITS.lmdbCopyBytesMax), or no copy can be made, the
+ * child uses the original and aborts its change. Run the walk before opening an environment: damage then becomes an
+ * error, instead of a host that crashes at every start.
  *
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could
  * not run is no evidence of damage.

@@ -1,7 +1,6 @@
 /**
- * The state that the log keeps in memory for each replica: indexes, small encoded records, and the positions of its
- * blocks.
- * Records are decoded only on request, because a host may have tens of thousands of replicas.
+ * The state that the log keeps in memory for each replica: its term, vote and indexes, small encoded records, and the
+ * positions of its blocks. Records are decoded only on request, because a host may have tens of thousands of replicas.
  *
  * Invariant: it changes only after the frame with the change is durable.
  */

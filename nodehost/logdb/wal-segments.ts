@@ -2,9 +2,9 @@
  * The segment files of the WAL: creates and zero-fills them in advance, and reuses or removes them when they have no
  * live entries. One operation runs at a time, concurrently with appends.
  *
- * Invariants: a file is added to the segment list in the checkpoint store before its first frame is written, and leaves
- * the list before it is reused or removed. So a listed file that is missing or short is damage, and an unlisted file is
- * garbage. Ids increase; the generation of a file increases with each use.
+ * Invariants: a file is durably added to the segment list in the checkpoint store before its first frame is written,
+ * and leaves the list before it is reused or removed. So a listed file that is missing or short is damage, and an
+ * unlisted file is garbage. Ids increase; the generation of a file increases with each use.
  */
 import { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";

@@ -34,7 +34,8 @@ import { Scheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
 function partsOf(replica: ReplicaPort, application: Application, marker: CrashMarker | undefined) {
-  // The election decides whether this replica is the runner. The clock gives the time for the commands that it runs.
+  // The election decides whether this replica is the runner. The clock gives the time for the work that it commits:
+  // commands, tasks and effects.
   const election = new RunnerElection(replica);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };

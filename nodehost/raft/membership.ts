@@ -101,8 +101,9 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
 
 /**
  * True if the sender's membership has a lower lineage. There is an exception while this replica is joining, and has not
- * yet applied the entry that adds it. It may then be replaying a log from before the shard was recovered from a lost
- * quorum. So it rejects no sender, and adopts the sender's lineage if that is higher.
+ * yet applied the entry that adds it. It may then be replaying a log from before a membership was forced on the shard,
+ * for example by a recovery from a lost quorum or by the import of a snapshot. So it rejects no sender, and adopts the
+ * sender's lineage if that is higher.
  */
 export function isOutdatedLineage(s: RaftState, m: Message): boolean {
   if (m.lineage === s.lineage) return false;
@@ -127,7 +128,9 @@ export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededM
   if (s.removed !== undefined && s.role !== "follower") becomeFollower(s, s.term, 0);
 }
 
-/** Rate limit for removal notices: returns true at most once per recipient and election timeout. */
+/**
+ * Rate limit for RemovedNotice and Superseded messages: returns true at most once per recipient and election timeout.
+ */
 function mayNotify(s: RaftState, to: ReplicaId): boolean {
   const sentMs = s.noticesSentMs.get(to);
   if (sentMs !== undefined && s.nowMs - sentMs < s.config.electionTimeoutMs) return false;

@@ -32,8 +32,8 @@ export function isMemoryLimited(s: RaftState): boolean {
 }
 
 /**
- * Reports the size of this replica's in-memory log to the leader while it is close to the limit, and once more when the
- * size is no longer close to the limit.
+ * Reports to the leader the size of this replica's entries that are not yet both applied and durable. It does so while
+ * that size is close to the limit or above it, and once more when the size has fallen again.
  */
 export function reportMemory(s: RaftState): void {
   const { maxInMemLogBytes: max } = s.config;

@@ -386,7 +386,8 @@ export interface RaftCore {
   readonly memoryBytes: number;
   readonly leaseUntilMs: TimeMs;
   /**
-   * When the read lease that this replica granted to a leader expires. It grants no vote before this time (lease.ts).
+   * This replica grants no vote before this time, because a leader may hold a read lease from it (lease.ts). With lease
+   * reads, a replica that starts assumes that it has just granted one.
    */
   readonly promisedUntilMs: TimeMs;
   readonly membership: Membership;

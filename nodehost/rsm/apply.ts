@@ -1,6 +1,6 @@
 /**
- * Applies committed entries to the state machine within a time budget: one by one to in-memory state machines without
- * `updateBatch`, and in batches to all others. Entries that an on-disk state machine already contains only update
+ * Applies committed entries to the state machine within a time budget: one by one if it is of the kind "memory" and has
+ * no `updateBatch`, and otherwise in batches. Entries that an on-disk state machine already contains only update
  * membership and sessions.
  *
  * Invariants:

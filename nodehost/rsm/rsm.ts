@@ -8,7 +8,7 @@
  * - Entries are applied once, in index order, with one update at a time.
  * - `applied`, `membership` and the sessions change together, so that a snapshot has the membership and sessions of its
  *   index (P33, P36).
- * - An in-memory state machine is not updated during a save, and no state machine is updated during a restore.
+ * - A state machine of the kind "memory" is not updated during a save, and no kind is updated during a restore.
  * - The snapshot of an on-disk state machine is written only after the state machine is synced up to its index.
  * - Nothing runs after a MachineFailure. A state machine that is halted because of damaged data is neither read, saved
  *   nor synced.
@@ -207,7 +207,7 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#restoring) throw new OpError("DL_ERR_SHARD_NOT_READY", "a snapshot is being restored");
     const { kind, machine } = this.#options.machine;
     const updating = this.#applier.updating;
-    // An in-memory state machine is not queried during an update: the query waits for its end.
+    // A state machine of the kind "memory" is not queried during an update: the query waits for its end.
     if (kind !== "memory" || updating === undefined) {
       this.queries += 1;
       try {

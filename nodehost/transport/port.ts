@@ -144,7 +144,7 @@ export interface Transport {
   /**
    * Hello of the host that answers at `target`, which also identifies its incarnation. When a known host id appears at
    * a new address, this distinguishes two cases that otherwise look the same: the host has moved, or a second host runs
-   * on a copy of its data directory. If a transport lacks this method, such a second host is not detected.
+   * on a copy of its data directory. If a transport lacks this method, this host cannot tell the two cases apart.
    */
   peerAt?(target: Target): Hello | undefined;
   /**

@@ -65,7 +65,8 @@ export interface GuardOptions {
  */
 export const CALLER_KEY = "drumline-caller";
 /**
- * Metadata key with the role of the caller. It is not set for calls from hosts and masters, which may make all calls.
+ * Metadata key with the role of the caller. The server sets none for hosts and masters, because they may make all
+ * calls. A host that forwards a call passes on the role of the original caller.
  */
 const ROLE_KEY = "drumline-role";
 
@@ -144,8 +145,8 @@ export class Guard {
   }
 
   /**
-   * If the token file has changed and its new content was rejected, this is the reason. Undefined if the current
-   * content is in use. @internal
+   * Why a changed token file is not in use, for example because it is invalid or cannot be read. Undefined if the
+   * current content is in use. @internal
    */
   get tokenRefusal(): string | undefined {
     return this.#tokens?.refusal;

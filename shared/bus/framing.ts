@@ -232,7 +232,10 @@ export class Reassembler {
     this.#onLost(1);
   }
 
-  /** Removes an incomplete payload, and remembers its key so that a late or repeated part does not start it again. */
+  /**
+   * Removes a payload that was completed or given up, and remembers its key so that a late or repeated part does not
+   * start it again.
+   */
   #remove(key: string, partial: Unfinished): void {
     this.#partials.delete(key);
     this.#heldBytes -= partial.heldBytes;

@@ -42,7 +42,10 @@ export function rollCallSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.host._all`;
 }
 
-/** The subject for the answers to one request on DISCOVER_SUBJECT. `nonce` identifies that request. */
+/**
+ * The subject for the answers to one discovery, which may repeat its request on DISCOVER_SUBJECT. `nonce` identifies
+ * that discovery.
+ */
 export function discoverReplySubject(nonce: string): string {
   return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;
 }

@@ -89,8 +89,8 @@ export interface ChangeLogStatus {
 /** A client's request for the next changes of one shard. */
 export interface ChangesRequest extends BacklogRequest {
   /**
-   * The position from the last page of this shard, or of the shard from which it was split. If it is undefined, the
-   * answer is an empty page whose position starts the listing of all existing objects.
+   * The position from the last page of this shard, or of a shard from which it descends through one or more splits. If
+   * it is undefined, the answer is an empty page whose position starts the listing of all existing objects.
    */
   readonly position: Uint8Array | undefined;
   /**

@@ -330,7 +330,10 @@ export interface ObjectShardStatus {
    * none.
    */
   readonly givenUp?: readonly FailingTask[];
-  /** Total number of permanently failed effects that the shard still lists. Absent if there are none. */
+  /**
+   * Total number of effects that have failed permanently without a `failed` handler, and that the shard still lists.
+   * Absent if there are none.
+   */
   readonly givenUpCount?: number;
   /**
    * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 omit this field.
@@ -406,8 +409,8 @@ export interface FailingPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
   /**
-   * Effects that have failed permanently. They are separate from `failing`, because clients before version 0.4 would
-   * show them as stopped.
+   * Effects that have failed permanently without a `failed` handler. They are separate from `failing`, because clients
+   * before version 0.4 would show them as stopped.
    */
   readonly givenUp?: readonly EncodedFailure[];
   readonly givenUpCount?: number;
@@ -423,7 +426,10 @@ export interface FailureReport {
    * Effects that have failed permanently without a `failed` handler, up to 100 of each shard. Absent if there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
-  /** Total number of permanently failed effects that the shards still list. Absent if there are none. */
+  /**
+   * Total number of effects that have failed permanently without a `failed` handler, and that the shards still list.
+   * Absent if there are none.
+   */
   readonly givenUpCount?: number;
   /** Calls that have failed, and effects that have blocked a host. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
@@ -489,7 +495,10 @@ export interface ObjectInspection {
    * there are none.
    */
   readonly givenUp?: readonly ObjectFailure[];
-  /** Total number of the object's permanently failed effects that are still listed. Absent if there are none. */
+  /**
+   * Total number of the object's effects that have failed permanently without a `failed` handler, and that are still
+   * listed. Absent if there are none.
+   */
   readonly givenUpCount?: number;
 }
 
@@ -696,8 +705,8 @@ export const OPERATIONS = {
     parse: fields(keyPageOf),
   }),
   /**
-   * Returns one object with its pending tasks. Permanently failed effects are included only with `withGivenUp`, because
-   * clients before version 0.4 would pass them on with undecoded arguments.
+   * Returns one object with its pending tasks. Effects that have failed permanently without a `failed` handler are
+   * included only with `withGivenUp`, because clients before version 0.4 would pass them on with undecoded arguments.
    */
   inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
     role: "admin",
@@ -877,7 +886,7 @@ export const OPERATIONS = {
 
   /**
    * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this. A new `hold`
-   * cancels any earlier one. It is unrelated to an operator's `shard hold`.
+   * ends any other active one, whose `release` then resolves to false. It is unrelated to an operator's `shard hold`.
    */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
   /** Ends a `hold`. Resolves to true if the hold was in force without interruption until now. */
@@ -959,7 +968,7 @@ function text(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 
-/** Returns the value if it is a string, and otherwise "". */
+/** Returns the value if it is a string, and otherwise "", which is not the name of anything. */
 function nameOf(value: unknown): string {
   return text(value) ?? "";
 }

@@ -43,7 +43,7 @@ export interface FreezeResult {
 export interface InheritedAttempts {
   /** False if a shard that should get the claims and results is frozen by a split. They must then be sent again. */
   readonly isApplied: boolean;
-  /** The ids of the effects whose claims are still valid. */
+  /** The task ids of the effects whose claims are still valid. */
   readonly running: readonly number[];
 }
 

@@ -104,7 +104,7 @@ export interface Encoding {
   readonly draft: { contentOf(value: object): object } | undefined;
 }
 
-/** The encoding for arguments, answers and messages, which any version of Drumline must be able to decode. */
+/** The encoding for arguments, answers and messages, which may be sent to any version of Drumline. */
 export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
 /** The encoding for stored states. A stored state contains only values that its shard's feature level allows. */
 export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };

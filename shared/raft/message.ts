@@ -289,8 +289,8 @@ export interface IdentityRespMessage extends Header<typeof HostMessageType.Recal
 }
 
 /**
- * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags. This message
- * requires wire version 3 or later.
+ * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags or is damaged, or
+ * that is not ready to lead. This message requires wire version 3 or later.
  */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
 /** The answer to an ApplyQuery: how well the sender's state machine keeps up. */

@@ -40,8 +40,9 @@ export type HostPulse =
    */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
   /**
-   * The answer to the digest with the number `sequence`, if it did not match. `rows` lists the responder's quiescent
-   * shards in the groups that differ, and bit n of `groups` is set if group n differs.
+   * The answer to the digest with the number `sequence`, if it did not match. For the groups that differ, `rows` lists
+   * all quiescent shards in which the responder follows a leader on the digest's sender. Bit n of `groups` is set if
+   * group n differs.
    */
   | {
       readonly kind: "held";

@@ -58,7 +58,7 @@ export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_
 
 /**
  * Returns the identity of a certificate, whose chain must already be verified. Undefined if an organizational unit has
- * the role prefix, but names no valid role.
+ * the role prefix, but names no valid role, or if several roles are named.
  */
 export function callerOf(certificate: Shown): Caller | undefined {
   const { CN, OU } = certificate.subject;

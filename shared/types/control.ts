@@ -284,8 +284,8 @@ export interface NodeHostInfo {
   /** Clock of the machine in milliseconds since 1970; 0 or absent if the host does not report it. */
   readonly clockMs?: number;
   /**
-   * The deployment time (the median of the hosts' clocks) that the host has learned from the masters, in milliseconds
-   * since 1970; 0 or absent if unknown.
+   * The deployment time (the median of the machines' clocks) that the host has learned from the masters, in
+   * milliseconds since 1970; 0 or absent if unknown.
    */
   readonly timeMs?: number;
   /** Time since the start of the host; 0 or undefined if unknown. */
@@ -654,8 +654,8 @@ export interface RegistryShard {
    */
   readonly slots?: ShardSlots;
   /**
-   * Set instead of `slots` if the keyspace was restored from a backup. Only clients that name that keyspace may use it.
-   * Clients of version 0.2 do not see this field.
+   * Set instead of `slots` if the keyspace was restored from a backup, and has not been promoted to an ordinary
+   * keyspace. Only clients that name that keyspace may use it. Clients of version 0.2 do not see this field.
    */
   readonly copySlots?: ShardSlots;
   /**

@@ -62,7 +62,7 @@ export interface RunCounts {
 /** Counts, for one method, the alarms or messages whose last run has thrown. */
 export interface FailingCounts {
   count: number;
-  /** How many of these tasks have crashed hosts, and so are not retried automatically. */
+  /** How many of these tasks have crashed or hung hosts, and so are not retried automatically. */
   stopped: number;
 }
 

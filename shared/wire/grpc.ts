@@ -432,8 +432,8 @@ export async function* callStream<Request, Reply>(
 }
 
 /**
- * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error. Such
- * instrumentation uses the first status that the stream emits, so this emits OK before the cancellation.
+ * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error.
+ * Such instrumentation uses the first status that the stream emits, so this emits OK before the cancellation.
  */
 export function cancelStreamQuietly(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
   call.emit?.("status", { code: 0, details: "", metadata: new EmptyMetadata() });

@@ -23,7 +23,10 @@ export interface RestoreFlags extends RestoreCopyFlags {
 
 const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --keyspace <name> --as <new name>";
 
-/** Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if a requested shard was not restored. */
+/**
+ * Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if one of the shards was not restored. The
+ * shards are those that `words` names, or else all lost shards.
+ */
 export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
   if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
     const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";

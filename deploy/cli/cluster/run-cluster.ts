@@ -1,7 +1,7 @@
 /**
  * `drumline serve` on one machine of a cluster: supervises its hosts and, if the machine is in the list of masters, its
- * master and NATS server. Each is a process of its own, so an object's command that hangs or crashes a host does not
- * affect the master. No child outlives this process.
+ * master and NATS server. Each is a process of its own, so a command of an object or another state machine that hangs
+ * or crashes a host does not affect the master. No child outlives this process.
  */
 import { existsSync } from "node:fs";
 import { MasterClient } from "../../../shared/client/index.js";

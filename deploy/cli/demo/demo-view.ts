@@ -34,7 +34,7 @@ interface ViewOptions {
   readonly json: boolean;
 }
 
-/** Interval at which the totals are printed if the output is not a terminal. */
+/** Interval at which the totals are printed if there is no live table: without a terminal, or with `TERM=dumb`. */
 const PLAIN_STATUS_MS = 5_000;
 
 export function createDemoView({ json }: ViewOptions): DemoView {

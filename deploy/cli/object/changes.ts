@@ -38,7 +38,7 @@ export interface ChangesFlags {
 
 interface Sink {
   readonly idleMs?: number;
-  /** Returns the cursor at which the change feed starts. Called each time the feed is started again. */
+  /** Returns the cursor at which the change feed starts. Called at every start, including the first. */
   cursor(): string | undefined;
   /** Receives a batch. Returning false makes the feed start again at `cursor`. */
   add(batch: RecordBatch): boolean | Promise<boolean>;

@@ -1,4 +1,4 @@
-/** Definitions of the commands for backups and restores. Other files implement them. */
+/** Definitions of the commands for backups, restores and restored keyspaces. Other files implement them. */
 import type { Command } from "commander";
 import { type AdminRequestFlags, audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
 import { withMemberFlags } from "../admin/shard-defaults.js";

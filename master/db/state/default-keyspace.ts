@@ -1,8 +1,8 @@
 /**
  * Determines the default keyspace, which clients use if they do not name a keyspace. The default is the keyspace that
  * was most recently the only one in the deployment. For example, if `a` is the only keyspace when `b` is created, `a`
- * stays the default. Keyspaces that were restored from a backup do not count until they are promoted to ordinary
- * keyspaces.
+ * stays the default. Copies (new keyspaces that are made from a backup) do not count until they are promoted to
+ * ordinary keyspaces.
  *
  * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it, and the states of
  * the masters would differ.

@@ -36,7 +36,7 @@ export interface KeyspaceRecord {
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
   /**
-   * Set for a keyspace that was restored from a backup and has not been promoted to an ordinary keyspace yet
+   * Set for a copy: a new keyspace that is made from a backup and has not been promoted to an ordinary keyspace yet
    * (restored-keyspaces.ts).
    */
   readonly isCopy?: true;
@@ -62,7 +62,9 @@ export type KeyspaceCommand =
       readonly spec: ShardSpec;
       /** One id for each slot range: an existing shard that already has the range's objects, or 0 for a new shard. */
       readonly shardIds: readonly ShardId[];
-      /** Lets the masters choose the number of shards. Needs version 2 of the command, and feature level 4. */
+      /**
+       * Lets the masters choose the number of shards from now on. Needs version 2 of the command, and feature level 4.
+       */
       readonly isAuto?: true;
       readonly atMs: number;
     }

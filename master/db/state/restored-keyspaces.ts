@@ -4,7 +4,7 @@
  * the other members. `finishCopy` then makes the keyspace visible to clients, and `promoteCopy` turns it into an
  * ordinary keyspace.
  *
- * Invariants: a restored shard has no `create` operation, so it never starts empty. Its only initial member is written
+ * Invariants: a shard of a copy has no `create` operation, so it never starts empty. Its only initial member is written
  * once. Until `finishCopy`, its `clientKey` names the backup and the part that is restored (`source`), so that a
  * repeated restore finds the shards that it has already created.
  */
@@ -60,8 +60,8 @@ export function restoreClientKey(source: string, shardId: ShardId): string {
 }
 
 /**
- * True if the shard belongs to a copy (a new keyspace or shard that is made from a backup), and the restore of that copy is
- * in progress or was interrupted.
+ * True if the shard belongs to a copy (a new keyspace or shard that is made from a backup), and the restore of that
+ * copy is in progress or was interrupted.
  */
 export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): boolean {
   return shard?.clientKey.startsWith(RESTORING) === true;

@@ -1,6 +1,7 @@
 /**
- * The two outcomes of a prepared split: it is published (the children take over the parent's slots) or aborted. Both
- * outcomes create shard records for the children. This file also cleans up the split records of deleted shards.
+ * The two outcomes of a split that is being prepared: it is published (the children take over the parent's slots) or
+ * aborted. Both outcomes create shard records for the children. This file also cleans up the split records of deleted
+ * shards.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { growthSettingsOf } from "./keyspaces.js";

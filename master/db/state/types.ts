@@ -52,7 +52,10 @@ export interface ShardSpec {
   readonly app: string;
   readonly voters: number;
   readonly nonVotings: number;
-  /** The number of witnesses. Manually added witnesses count towards it, but the masters never remove them. */
+  /**
+   * The number of witnesses, which vote but hold no data. Manually added witnesses count towards it, but the masters
+   * never remove them.
+   */
   readonly witnesses: number;
   /** Placement rules as text, see master/plan/placement/placement-rules.ts. */
   readonly placement: readonly string[];
@@ -114,7 +117,10 @@ export interface ShardRecord {
 /** Replicas whose state differs from the majority's. They stop serving requests and are replaced. */
 export interface Quarantine {
   readonly shardId: ShardId;
-  /** Empty once the quarantine is released. The record stays for a day, to prevent another quarantine in that time. */
+  /**
+   * Empty once the quarantine is released. The record stays for a day, to prevent another quarantine of this shard in
+   * that time.
+   */
   readonly replicaIds: readonly ReplicaId[];
   /** Log index at which the states were compared. */
   readonly index: Index;

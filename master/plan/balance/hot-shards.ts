@@ -1,7 +1,8 @@
 /**
  * Relieves busy hosts of hot shards, which are shards with a high estimated CPU use (cpu-loads.ts). The leadership of a
  * hot shard moves to a less busy host. If the shard has no voter there, balance-replicas.ts moves a follower to such a
- * host first.
+ * host first. Nothing moves if the hosts' CPU use is even or not reported. If a transfer would make the numbers of
+ * leaders too uneven, the leadership of a shard with few requests moves the other way.
  *
  * These rules make sure that the moves come to an end:
  * - Shards move only if the difference in CPU use has lasted for `calmMs`, and not again for `calmMs` after that.

@@ -57,7 +57,8 @@ export function* moveReplicasOffFullHosts(
 
 /**
  * True if the host's shortage may be temporary, so that no replica should move yet. Incoming transfers, splits and
- * snapshots briefly need more space than they keep. A host that is completely full cannot wait for them to finish.
+ * snapshots briefly need more space than they keep. A host that already reports a full disk or heap cannot wait for
+ * them to finish.
  */
 function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;

@@ -26,7 +26,7 @@ export interface PlacementRequest {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
   readonly role: Role;
-  /** Hosts that already run a replica of the shard, or store a replica's data. */
+  /** Hosts that already have a replica of the shard, whether it runs or not, or that store a replica's data. */
   readonly taken: ReadonlySet<HostId>;
   /**
    * The hosts of the members that stay in the shard. The new replica should share no machine, zone or region with them.

@@ -16,7 +16,7 @@ const SAMPLE_AGE_MS_MAX = 3_600_000;
 export interface Backlog {
   /** Operations that wait for the limit on repairs in the whole deployment. */
   inAll: number;
-  /** Operations that wait because all hosts that could take the new replica are at their limit. */
+  /** Operations that wait because the hosts that should take the new replica are at their limit. */
   perHost: number;
 }
 

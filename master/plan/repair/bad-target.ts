@@ -30,7 +30,8 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
   if (problem === undefined) return undefined;
-  // A move is not urgent. So it may continue slowly, but if it stalls, it is abandoned even if there is no other host.
+  // A move is not urgent. So it may continue slowly, but if it stalls or its target keeps failing, it is abandoned even
+  // if there is no other host.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;

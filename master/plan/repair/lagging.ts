@@ -1,6 +1,6 @@
 /**
  * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
- * early. progress.ts decides when such a member is replaced.
+ * early. progress.ts decides when such a member is replaced, or when the attempt to add it is abandoned.
  */
 
 import { pluralize } from "../../../shared/text/count.js";

@@ -255,8 +255,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocati
 /**
  * Returns why the operation must end after its new replica has been promoted, or undefined if it continues. Normally
  * the new replica stays and the old replica is removed even if it has returned, because the expensive transfer is
- * already done. The exceptions are a new replica that has died while the old replica is live, and a shard that has
- * lost another voter meanwhile.
+ * already done. The exceptions are a new replica that has died while the old replica is live, a shard that has lost
+ * another voter or a witness meanwhile, and a shard that no longer has a surplus voter.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,

@@ -21,8 +21,8 @@ import { transferWeight } from "./transfer-weight.js";
 /** A transfer counts as slow if transfers to other hosts are faster by this factor. */
 const FAR = 10;
 /**
- * Each failed operation of the shard multiplies `FAR` by this factor. If the shard itself is the cause, every target is
- * slow. The growing factor then brings the search for a faster target to an end.
+ * Each failed operation of the shard multiplies `FAR` by this factor. If the cause is not the target, but for example
+ * the shard itself, every target is slow. The growing factor then brings the search for a faster target to an end.
  */
 const GROWTH = 4;
 /** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */

@@ -387,8 +387,8 @@ type Placed = Pick<MemberFacts, "hostId">;
 
 /**
  * Chooses a non-voting member to promote in place of a lost or unreliable voter, or returns undefined if none is
- * suitable. The member has the data already, so the shard is fully replicated within seconds. A new non-voting member
- * is added afterwards.
+ * suitable. The member has the data already, so the shard has all its voters again within seconds. A new non-voting
+ * member is added afterwards.
  *
  * Invariant: the promotion does not break the placement rules for voters.
  *

@@ -19,8 +19,8 @@ import { LATE_MS } from "./apply-delay.js";
  */
 export const STALLED_MS = 2_000;
 /**
- * A replica that makes no progress for this long is "stuck", unless it counts as stalled because another voter is
- * ahead.
+ * A replica that has committed entries to apply, and makes no progress for this long, is "stuck", unless it counts as
+ * stalled because another voter is ahead.
  */
 const STUCK_MS = 5_000;
 /**

@@ -55,7 +55,7 @@ export const SHORTAGES = {
   onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
   // The replica fills the log, because the disk has no space for its snapshot.
   snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),
-  // The log is long although few of its entries are still needed: compaction does not keep up.
+  // The log is long although few of its bytes are still needed: compaction does not keep up.
   logCrowded:       row(["log",    "nothing",   "nothing",   "never",  true]),
   // The disk has no space for the state machine's data, or for the snapshot that the replica needs.
   stateStuck:       row(["disk",   "nothing",   "nothing",   "atOnce", true]),

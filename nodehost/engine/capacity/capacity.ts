@@ -35,9 +35,9 @@ import { WriteBudget } from "./write-budget.js";
  */
 const HANDOVER_PAUSE = 5;
 /**
- * A follower with a full disk drops incoming entries. It still accepts the message that begins a leader's term, if the
- * entries in it are at most this large. The reason is that nothing can be committed or read without the first entry of
- * the term.
+ * A follower drops incoming entries if its disk is full, or if it keeps far more than its share of a long log. It still
+ * accepts the message that begins a leader's term, if the entries in it are at most this large. The reason is that
+ * nothing can be committed or read without the first entry of the term.
  */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
@@ -200,8 +200,8 @@ export class Capacity {
   }
 
   /**
-   * Filters out the incoming messages whose entries this host has no space for. Their leaders treat them as lost, and
-   * send them again.
+   * Filters out the incoming messages whose entries a replica does not take because of a shortage. Their leaders treat
+   * them as lost, and send them again.
    */
   admit(messages: readonly WireMessage[]): readonly WireMessage[] {
     const { wal, replicas } = this.#parts;

@@ -24,7 +24,7 @@ export class SnapshotSpaceGuard {
    * snapshot.
    */
   readonly #owedBytes = new Map<HostedReplica, number>();
-  /** Free space at the last poll of the disk, minus the bytes received since. */
+  /** Free space above the disk reserve at the last poll of the disk, minus the bytes received since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
   /** `giveUp` stops a replica, and reports the given error as its fault. */

@@ -351,7 +351,7 @@ export class HeapMonitor {
    * measurement disagree on whether the heap is full.
    *
    * Waiting for V8 is not enough: only a collection gives a new measurement, and V8 by itself collects only when half
-   * of the remaining heap is used. A process that refuses writes is idle, so V8 would never collect there, and the heap
+   * of the remaining heap is used. If a process that refuses writes stays idle, V8 never collects there, and the heap
    * would count as full forever.
    */
   #review(nowMs: TimeMs, hasWritten: boolean): void {

@@ -45,8 +45,8 @@ export interface LogMonitorPorts {
  * replica starts as soon as another has finished, without a pause. That speed is needed because a host with a thousand
  * busy shards fills a segment in a second, and each shard has entries in it.
  *
- * Only one situation makes the host refuse the proposals of all its replicas: the log is long, although little of it is
- * still needed. That means that compaction is not keeping up.
+ * Only one situation makes this monitor refuse the proposals of all replicas of the host: the log is long, although
+ * little of it is still needed. That means that compaction is not keeping up.
  */
 export class LogMonitor {
   readonly #ports: LogMonitorPorts;

@@ -1,6 +1,7 @@
 /**
- * Measures how much longer than usual the proposals of this host take while it transfers snapshots. Latency covers
- * every resource that a transfer can take from clients: the event loop, the cores, the disk and the network.
+ * Measures how much longer than usual the proposals of this host take while it transfers snapshots. Restoring a
+ * snapshot counts as a transfer too. Latency covers every resource that a transfer can take from clients: the event
+ * loop, the cores, the disk and the network.
  *
  * Invariant: the usual latency is learned only while no snapshot is transferred, so that a long repair never becomes
  * the norm.

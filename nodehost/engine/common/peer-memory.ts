@@ -35,7 +35,10 @@ export interface PeerRecordStore {
   setUnproven(shardId: ShardId, replicaId: ReplicaId, unproven: boolean): Promise<void>;
 }
 
-/** Formats the fault that is reported for a replica whose data directory was refused. */
+/**
+ * Formats the fault that is reported for a replica that must not take part, because its data directory was refused or
+ * its data is lost.
+ */
 export function refusedFault(refusal: DirectoryRefusal): string {
   return `refused: ${refusal.code}: ${refusal.detail}`;
 }

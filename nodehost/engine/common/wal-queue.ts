@@ -23,8 +23,8 @@ export interface AppendOptions {
 }
 
 /**
- * An append accepts no more replicas once its entries reach this size. Each replica bounds its own entries, but the entries
- * of all replicas together could exceed the log's maximum frame size.
+ * An append accepts no more replicas once its entries reach this size. Each replica bounds its own entries, but the
+ * entries of all replicas together could exceed the log's maximum frame size.
  */
 export const APPEND_BYTES = 32 * 1024 * 1024;
 

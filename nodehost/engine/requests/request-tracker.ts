@@ -3,7 +3,8 @@
  * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
  * Requests of callers in this process survive a leader transfer: they wait here, and go to the next leader. Remote
- * callers and the object layer retry by themselves, so their requests are dropped.
+ * callers and the object layer retry by themselves, so their requests are dropped. So are those of shard 0, because a
+ * master that has lost the leadership must not submit its commands again.
  *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.

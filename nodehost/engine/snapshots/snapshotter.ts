@@ -391,7 +391,8 @@ export class Snapshotter {
   }
 
   /**
-   * Lowers the compaction index, so that followers still find the entries after the snapshot that they are receiving.
+   * Lowers the compaction index, so that the log keeps the entries that the receivers of snapshots need, both during
+   * the transfer and while they catch up afterwards.
    */
   #bound(compactTo: Index): Index {
     return this.#outbox === undefined ? compactTo : this.#outbox.pins.bound(compactTo);

@@ -83,8 +83,8 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
 }
 
 /**
- * Lists the effects that have failed permanently, for `status`. It omits their details, because a caller needs only the
- * role `operate` to read the status.
+ * Lists the effects that were given up (state/given-up.ts), for `status`. It omits their details, because a caller
+ * needs only the role `operate` to read the status.
  */
 export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, {});

@@ -94,8 +94,8 @@ export class Attempt implements EffectAttemptScope {
 
   mark(): void {
     this.#parts.mark(this.task);
-    // Outside the synchronous call of `run`, only the watchdog calls this, and it does so when the event loop is
-    // blocked.
+    // Outside the synchronous call of `run`, this is called only by the watchdog, when the event loop is blocked, or
+    // when the process exits from within the effect.
     if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 

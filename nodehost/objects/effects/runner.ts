@@ -46,7 +46,10 @@ import { StallWatch } from "./stalls.js";
 const BEAT_MS = 500;
 /** The longest sleep until the next effect is due. It is short, because the host's time may be corrected meanwhile. */
 const SLEEP_MAX_MS = 1_000;
-/** Maximum size of the reports in one entry. Each report counts as `REPORT_BYTES` plus its completion or error. */
+/**
+ * An entry takes no further report once its reports have reached this size. Each report counts as `REPORT_BYTES` plus
+ * its completion or error.
+ */
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
 /**
@@ -60,7 +63,7 @@ const STALE_TASKS = 1_024;
  * How long a planned stop waits to commit its last reports. It is short, because the shard may have lost its quorum.
  */
 const REQUEUE_MS = 1_500;
-/** The retry interval for sending reports to a child shard that is still frozen after a split. */
+/** The retry interval for sending reports to a child shard while that child is frozen. */
 const CHILD_POLL_MS = 100;
 const LOST_CONTACT = "this host has lost contact with the shard";
 const ENDED = "the effect was canceled or has ended otherwise, or its object was removed";

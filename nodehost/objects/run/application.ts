@@ -408,8 +408,8 @@ export function unchangedRunResult(answer: Answer): RunResult {
 }
 
 /**
- * True if the run must store the object's state. That includes a run that only changes rows, sets an alarm or creates
- * a task, because the object must then exist, even with its initial state.
+ * True if the run must store the object's state. That includes a run that only changes rows, sets an alarm or a timer,
+ * starts an effect, or sends a message that expects a reply. The object must then exist, even with its initial state.
  */
 export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: RunResult): boolean {
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");

@@ -177,7 +177,10 @@ export class CommandBatch implements MethodTarget {
     return this.#rows;
   }
 
-  /** True if a run that has not been passed to `keep` yet only deletes data, so that it is allowed on a full disk. */
+  /**
+   * True if a run that has not been passed to `keep` yet is allowed on a full disk: it changes nothing, or it deletes
+   * data and adds very little (deletions.ts).
+   */
   onlyDeletes(result: RunResult): boolean {
     const exists = this.stored !== undefined && !this.#wasRemoved;
     return onlyDeletes(result, exists ? this.#state : undefined, this.#rows);

@@ -45,7 +45,7 @@ export class EffectHost {
   readonly lease = new EffectLease();
   readonly #max: number;
   readonly #eachMax: number;
-  /** The number of running attempts, by object type and effect name. */
+  /** The concurrency slots in use, by object type and effect name. An attempt has one as soon as it is claimed. */
   readonly #slots = new Map<string, number>();
   /** The shards that wait for a slot, ordered so that the shard that most recently got one comes last. */
   readonly #waiters = new Set<Waiter>();

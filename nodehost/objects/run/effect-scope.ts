@@ -78,7 +78,8 @@ export class EffectScopes {
   }
 
   /**
-   * Sends heartbeats to the watchdog, so that it detects a blocked event loop, for as long as `isBusy` returns true.
+   * Sends heartbeats to the watchdog, so that it detects a blocked event loop, for as long as `isBusy` says that
+   * effects are running.
    */
   watch(isBusy: () => boolean): void {
     const watchdog = this.#watchdog;

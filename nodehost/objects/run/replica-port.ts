@@ -64,7 +64,8 @@ export interface ReplicaPort {
   /** Throws an OpError if the state machine cannot be read, for example while it restores a snapshot. */
   checkReadable(): void;
   /**
-   * Returns the leader and term, or undefined if no leader is known. Throws an OpError if the replica is not running.
+   * Returns the leader and term, or undefined if no leader is known. Throws an OpError if the replica has stopped or
+   * failed.
    */
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
   /** True if the given replica was removed from the shard's membership, and so never runs again. */

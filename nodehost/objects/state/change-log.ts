@@ -237,8 +237,9 @@ export class ChangeLog {
   }
 
   /**
-   * Deletes the oldest segments of the change log while it exceeds `bytesMax`. A segment's key contains its end offset
-   * and its time, so `start` and `sinceMs` are updated without reading any segment.
+   * Deletes the oldest segments, but only those that end more than `bytesMax` before the end of the change log. A
+   * segment's key contains its end offset and its time, so `start` and `sinceMs` are updated without reading any
+   * segment.
    */
   #trim(): void {
     const keptFrom = this.end - this.bytesMax;
@@ -285,7 +286,10 @@ export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string):
   return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
 }
 
-/** Decodes the entry that turns the change log on, and returns the head of the new, empty log that it would create. */
+/**
+ * Decodes an entry that turns the change log on or off, or resizes it. Returns the head of the new, empty log that the
+ * entry would create in a shard that has no change log.
+ */
 export function readChangeLogEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
   const [bytesMax, sinceMs, nonce] = [r.varint(), r.varint(), r.text()];
   r.end();

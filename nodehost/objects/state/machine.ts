@@ -124,7 +124,8 @@ interface EntryRule {
    * Whether a shard that is frozen for a split (split.ts) applies the entry. Default: never.
    * - "all": always. Such an entry either changes nothing that a child inherits, or it seals the shard, which makes the
    *   inherited state final.
-   * - "own": only if the entry delivers messages that the shard has sent to itself while emptying its outbox.
+   * - "own": only while the shard is emptying its outbox, and only if the entry belongs to a delivery of messages from
+   *   the shard to itself.
    */
   readonly frozen?: "all" | "own";
   /**

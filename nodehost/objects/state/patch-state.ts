@@ -74,9 +74,9 @@ class Patch {
     this.#old.seek(start);
     this.#skipValue();
     if (op === Op.Set) {
-      // Decode and encode the value instead of copying its bytes, because the command's proxy may have listed integer
-      // keys in another order than a decoded object has. The result must match, byte for byte, that of a replica which
-      // decodes the state.
+      // Decode and encode the value instead of copying its bytes, because a `Proxy` within the value may have listed
+      // integer keys in another order than a decoded object has. The result must match, byte for byte, that of a
+      // replica which decodes the state.
       const value = encodeWith(this.#changes.value(), "state", EXACT);
       this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
       this.#copied = this.#old.offset;

@@ -1,5 +1,6 @@
 /**
- * The provenance of a task: the type version under which it was stored, and a seed for ids. From feature level 4 on.
+ * The provenance of stored work, such as a task, a timer or a sent message: the type version under which it was stored,
+ * and a seed for ids. From feature level 4 on.
  *
  *   provenance  varint version, text seed
  *

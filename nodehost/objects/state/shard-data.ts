@@ -65,8 +65,9 @@ import { VersionCounts } from "./version-counts.js";
 
 /**
  * Limits on the rows that one entry removes. A sweep of garbage removes at most `SWEPT_ROWS`. A discarded collection is
- * removed immediately if it has at most `ROWS_REMOVED_AT_ONCE` rows, and otherwise becomes garbage. All replicas must
- * apply an entry alike, so these must never change.
+ * removed immediately if it has at most `ROWS_REMOVED_AT_ONCE` rows, and otherwise becomes garbage. The same number
+ * limits how many timers of a removed object are deleted immediately. All replicas must apply an entry alike, so these
+ * must never change.
  */
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
@@ -96,7 +97,10 @@ export interface LegacyIndexState extends IndexDeclaration {
   readonly next: string | undefined;
   /** The number of objects that the index build has processed. */
   readonly filled: number;
-  /** The number of objects that the build has left out because an index function or `migrate` threw, and the first such error. */
+  /**
+   * The number of objects that the build has left out because an index function or `migrate` threw, and the first such
+   * error.
+   */
   readonly failed: number;
   readonly error: string;
 }
@@ -117,7 +121,8 @@ export interface StagedRows extends Rows {
 /** The callbacks through which `ShardData` informs its state machine of changes. */
 export interface DataListener {
   /**
-   * Called when a version has declared its indexes. Code with a lower version can no longer write objects of the type.
+   * Called when a version has declared its indexes, at feature level 3 only. Code with a lower version can no longer
+   * write objects of the type.
    */
   onDeclared(type: string, version: number): void;
   /** Called when there are indexes to build, or rows to remove now or later. */
@@ -244,9 +249,9 @@ export class ShardData {
   }
 
   /**
-   * Says whether an outcome that code of this `version` has produced may change an object of the type. It may not if a
-   * newer version has declared the type's indexes, or if it refers to uploaded ("staged") rows whose number of parts
-   * differs from what the shard has.
+   * Says whether an outcome that code of this `version` has produced may change an object of the type. It may not if
+   * the shard is at feature level 3 and a newer version has declared the type's indexes, or if it refers to uploaded
+   * ("staged") rows whose number of parts differs from what the shard has.
    */
   fits(type: string, version: number, data: DataChanges | undefined): boolean {
     if (data === undefined && this.#indexes.size === 0) return true;

@@ -35,7 +35,10 @@ export const SplitPhase = {
 
 /** A shard's replicated record of its current or last split. `phase` is a `SplitPhase`. */
 export interface SplitState {
-  /** The id of the last split for which the shard has applied a freeze, thaw or retire entry; 0 if there was none. */
+  /**
+   * The id of the last split that created the shard, or for which the shard has applied a freeze, thaw or retire entry;
+   * 0 if there was none.
+   */
   readonly splitId: number;
   readonly phase: number;
   /**

@@ -87,7 +87,7 @@ export interface Ask extends Extended<Kind["Ask"]> {
   readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
 }
 
-/** Carries the answer to an ask back to its sender. The label is the key of the object that answered. */
+/** Carries the answer to an ask back to its sender. The label is the key of the object that was asked. */
 interface Reply extends Extended<Kind["Reply"]> {
   readonly completion: Completion;
 }
@@ -229,7 +229,8 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
 }
 
 /**
- * Reads the kind-specific fields that follow `message`, and returns the task. A plain message has just a u8 0 there.
+ * Reads the kind-specific fields that follow `message`, and returns the task. A plain message without provenance has
+ * just a u8 0 there.
  */
 export function readExtension(r: ValueReader, message: Message): NewTask {
   const stored = r.u8();

@@ -65,7 +65,7 @@ export class VersionCounts {
     this.#setUncounted(type, "");
   }
 
-  /** Counts the next page of the objects of this type that were written before feature level 4. */
+  /** Counts the next page of objects in the recount of this type, whenever they were written. */
   count(type: string): void {
     const from = this.#uncounted.get(type);
     if (from === undefined) return;

@@ -1,6 +1,6 @@
 /**
- * Accepts the messages that other shards deliver to this shard, unless this shard is full, is held for a backup
- * (state/holds.ts), or is frozen for a split. Any replica of the shard can accept them.
+ * Accepts the messages that shards deliver to this shard, including its own, unless this shard is full, is held for a
+ * backup (state/holds.ts), or is frozen for a split. Any replica of the shard can accept them.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -30,7 +30,7 @@ const CLOSED_CACHE_MS = 500;
  */
 const BACKLOG_FACTOR = 3;
 
-/** Accepts the messages that other shards deliver to this shard, and tells the senders which objects are overloaded. */
+/** Accepts the messages that are delivered to this shard, and tells the senders which objects are overloaded. */
 export class Inbox {
   readonly #replica: ReplicaPort;
   readonly #waiting: BlockedTasks;

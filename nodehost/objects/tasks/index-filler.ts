@@ -1,7 +1,8 @@
 /**
  * Creates the log entries that make a shard's indexes match the definitions in its runner's code: index declarations,
- * and pages of index values. A replica that becomes the runner also retries the objects whose index function has
- * failed, because that function may have been corrected in this replica's code.
+ * and pages of index values. A replica that becomes the runner also retries the objects that are left out of an index,
+ * because this replica may have corrected code. An object is left out if the index function or `migrate` has failed for
+ * it, or if a newer version has written it.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { justAfter } from "../../../shared/objects/order.js";
@@ -35,7 +36,7 @@ export class IndexBuilder {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   /**
-   * The progress of retrying the objects whose index function has failed. The map's key is the index's key prefix. The
+   * The progress of retrying the objects that are left out of an index. The map's key is the index's key prefix. The
    * value is the next object key to retry, or null if the retry is done.
    */
   readonly #retries = new Map<string, string | null>();
@@ -46,8 +47,8 @@ export class IndexBuilder {
   }
 
   /**
-   * Forgets the progress of retries. Must be called while another replica is the runner, because that replica's index
-   * functions may fail on other objects, which must then be retried too.
+   * Forgets the progress of retries. Must be called while another replica is the runner, because that replica's code
+   * may leave other objects out of an index, which must then be retried too.
    */
   reset(): void {
     this.#retries.clear();

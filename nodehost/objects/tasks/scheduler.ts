@@ -128,8 +128,8 @@ export class Scheduler {
   async #step(): Promise<number | undefined> {
     const { election, crashGuard, waiting, expirer } = this.#parts;
     const { machine, env } = this.#replica;
-    // Checking "message" covers all kinds of tasks: they share these queues, so a paused or frozen shard stops them
-    // together.
+    // Checking "message" covers all kinds of tasks: they share these queues, so a paused, frozen or retired shard
+    // stops them together.
     if (!election.isRunner || !mayRun("message", machine)) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();

@@ -34,7 +34,7 @@ export class ExportClient {
     await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, createCallLimit(timeoutMs));
   }
 
-  /** Starts the first replica of a restored keyspace's shard from the uploaded export. */
+  /** Starts the first replica of a restored shard from the uploaded export. The shard need not belong to a keyspace. */
   async import(
     request: Readonly<{
       shardId: ShardId;

@@ -181,7 +181,8 @@ export class BackupCalls {
   }
 
   /**
-   * Begins or continues the restore of a keyspace. With `finish`, it also ends the restore if that is complete.
+   * Begins or continues the restore of a keyspace or of a single shard. With `finish`, it also ends the restore if that
+   * is complete.
    * @internal
    */
   async restoreCopy(

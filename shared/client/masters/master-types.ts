@@ -283,7 +283,10 @@ export interface DetailedStatus extends MastersStatus {
   readonly version: string;
   readonly replicaId: number;
   readonly busConnected: boolean;
-  /** The Raft term and the lineage of shard 0, which holds the masters' state. Each recovery increases the lineage. */
+  /**
+   * The Raft term, the lineage and the config change index of shard 0, which holds the masters' state. Each recovery
+   * increases the lineage.
+   */
   readonly term: number;
   readonly lineage: number;
   readonly configChangeIndex: number;

@@ -90,7 +90,10 @@ export interface ManagedKeyspace {
   readonly nonVotings: number;
   readonly witnesses: number;
   readonly placement: readonly string[];
-  /** Set for a keyspace from a backup: "restoring" until its restore is complete, then "restored". */
+  /**
+   * Set for a keyspace that is a copy from a backup and has not been promoted: "restoring" until its restore is
+   * complete, then "restored".
+   */
   readonly copy?: string;
   /**
    * The target number of shards, which the masters reach by splitting shards, or "auto" if they choose the number.

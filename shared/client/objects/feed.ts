@@ -7,7 +7,8 @@
  * - The client has a position for every shard before the first change is delivered.
  * - A shard is asked for a page only after the reader has requested the next batch, and contributes at most one page to
  *   that batch.
- * - Watches on the shards only wake an idle feed: the changes themselves always come from pages.
+ * - Watches on the shards only wake an idle feed: the changes themselves always come from pages, so none is lost if a
+ *   watch fails.
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";

@@ -79,7 +79,8 @@ export async function findFailures(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
-  // Below feature level 4, an effect that failed permanently is remembered only by the host that gave it up.
+  // Below feature level 4, an effect that failed permanently and has no `failed` handler is remembered only by the host
+  // that gave it up.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
   const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);

@@ -160,8 +160,9 @@ interface Acceptance {
 
 /**
  * Collects the rows during one pass over the records of an import. Rows from separate records wait in memory and are
- * sent together with their object, because staging them (sending them ahead) costs a log entry. They are staged only if
- * they fill the transfer window or exceed the memory limit.
+ * sent together with their object, because staging them (sending them ahead) costs a log entry. They are staged if they
+ * fill the transfer window or exceed the memory limit, or if they do not fit into one page with the object's other
+ * rows.
  */
 export class RowImport {
   readonly #operate: CallShardOperation;

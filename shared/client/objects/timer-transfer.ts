@@ -61,7 +61,10 @@ export class TimerImport {
   readonly #operate: CallShardOperation;
   /** Timers that wait for their object, with the location of the first one in the input. */
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
-  /** The kinds of timers (by shard, type, version and command) that a shard has already checked and accepted. */
+  /**
+   * The kinds of timers that a shard has already checked and accepted. A kind consists of the shard, type, version and
+   * command, and of whether the arguments contain a Date.
+   */
   readonly #accepted = new Set<string>();
 
   constructor(operate: CallShardOperation) {

@@ -273,7 +273,8 @@ class Pass {
   /**
    * Objects whose replacement would delete existing rows, because the input has had no rows for them so far. Their rows
    * may just be misplaced later in the input, which makes the import fail. These objects are written last, so that such
-   * a failure comes before the existing rows are deleted.
+   * a failure comes before the existing rows are deleted. Objects that would lose unfinished effects or awaited replies
+   * are postponed too.
    */
   readonly #postponed: Page = { entries: [], bytes: 0 };
   #looksForLosses: boolean;

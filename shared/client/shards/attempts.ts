@@ -182,8 +182,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
   get holdUntilMs(): number {
     const { method } = this.#attempt;
-    // The call cannot have blocked its host if it is a proposal (no `method`), or if the host only forwards it and so
-    // runs no application code for it.
+    // The call cannot have blocked its host if it has no `method`, as with a proposal, or if the host only forwards it
+    // and so runs no application code for it.
     if (method === undefined || this.#isForwarded) return NEVER;
     return holdUntilMs({
       timeoutMs: this.#timeoutMs,

@@ -38,8 +38,8 @@ export class SlotMap {
   readonly #ranges = new Map<ShardId, ShardSlots>();
   readonly #retired = new Set<ShardId>();
   /**
-   * The keyspaces that were restored from a backup. They are ignored when the map looks for the deployment's only
-   * keyspace.
+   * The keyspaces that were restored from a backup, and have not been promoted since. They are ignored when the map
+   * looks for the deployment's only keyspace.
    */
   readonly #copies = new Set<string>();
   #creating: readonly string[] = [];

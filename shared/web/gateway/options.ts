@@ -69,8 +69,8 @@ const LIMITS: PageLimits = {
   openCalls: 64,
   watches: 64,
   unreadBytes: 8 * 1024 * 1024,
-  // `connectionsPerCaller` × `watches` (100 × 64 = 6,400) is the most watches that one user can open. That stays below
-  // a host's limit of watches.
+  // `connectionsPerCaller` × `watches` (100 × 64 = 6,400) is the most watches that one user can open through one web
+  // server. That stays below a host's limit of watches.
   connectionsPerCaller: 100,
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];

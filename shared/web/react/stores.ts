@@ -3,7 +3,8 @@
  * that they render.
  *
  * Invariants: a store exists only while components subscribe to it. Its snapshot is replaced and never changed. What a
- * store has read in one user's name is shown only while that user is logged in, and is dropped when another user connects.
+ * store has read in one user's name is shown only while that user is logged in, and is dropped when another user
+ * connects.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -24,7 +25,10 @@ const RETRY_MS = 500;
 const RETRY_MAX_MS = 10_000;
 /** A client makes at most five retries per second, however many of its hooks have failed. */
 const RETRY_GAP_MS = 200;
-/** These errors are not retried, because a retry on the same connection would fail in the same way. */
+/**
+ * These errors are not retried on the same connection, where a retry would fail in the same way. The store tries again
+ * when a new connection opens or the user changes.
+ */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
 /**

@@ -105,8 +105,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Call it whenever the change feed is started again. Returns the cursor at which to continue, or undefined if the
-   * feed must begin with a listing of all objects.
+   * Call it before every start of the change feed, including the first. Returns the cursor at which to continue, or
+   * undefined if the feed must begin with a listing of all objects.
    */
   beginFeed(): string | undefined {
     this.#mustRestart = false;
