@@ -1,8 +1,8 @@
 /**
- * The effective clock is a monotonic clock that advances only while this process can receive reports: NATS (the "bus")
- * is connected, the probe messages that the master sends to itself come back, and the event loop is not stalled. The
- * age of a host's last report is measured on this clock, so time in which no report could arrive never counts against a
- * host.
+ * The effective clock is a monotonic clock that advances only while this process can receive reports: the bus (normally
+ * NATS) is connected, the probe messages that the master sends to itself come back, and the event loop is not stalled.
+ * The age of a host's last report is measured on this clock, so time in which no report could arrive never counts
+ * against a host.
  *
  * `gaps` counts the interruptions. An age that spans an interruption is not reliable.
  */

@@ -139,7 +139,7 @@ export class PlanContext {
   }
 
   /**
-   * True if the host should get no new replicas if possible: it has recently failed, a snapshot transfer to it has
+   * True if the host should get no new replicas if possible: it has recently failed, adding a replica to it has
    * recently failed, or it has recently had an unhealthy replica. Such a host is the last choice for a repair, and
    * balancing must not bring back the replicas that have just left it.
    */

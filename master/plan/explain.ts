@@ -21,7 +21,7 @@ export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly
   return hostsWithBrokenLinks(new PlanContext(view, view.detector.effectiveMs, 0));
 }
 
-/** Hosts that are avoided because a snapshot transfer to them has failed, with the reason. */
+/** Hosts that are avoided because adding a replica to them has failed, with the reason. */
 export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
 }

@@ -120,7 +120,10 @@ export interface EncodedCollection {
   readonly name: string;
   readonly last: number;
   readonly rows: readonly EncodedRow[];
-  /** Set in an export if the collection is so large that its rows must be fetched page by page. */
+  /**
+   * Set in an export if the rows do not fit into one page together with the object's earlier collections, and so must be
+   * fetched page by page.
+   */
   readonly isLarge?: true;
   /**
    * In an import: refers to rows that were sent in advance with the operation `stage`. `id` identifies those rows, and

@@ -144,7 +144,9 @@ export async function playOverload(run: LoadRun, overload: Overload): Promise<st
   // The capacity ignores flushes and padding. They count most on a very slow disk, and when shards share a disk.
   // The goal of 0.9 is set for three times the capacity.
   const hasGoal = overload.factor === 3 && overload.shards === 1;
-  const goodputMin = overload.resources.logBytesPerSecond < 400_000 ? 0.8 : hasGoal ? 0.9 : 0.85;
+  // With an expensive synchronous `update`, the log holds few commands, and each round of them waits for one more update.
+  const hasFewCommands = kind === "propose" && overload.bottleneck === "application" && costMs >= 100 && !hasGoal;
+  const goodputMin = overload.resources.logBytesPerSecond < 400_000 || hasFewCommands ? 0.8 : hasGoal ? 0.9 : 0.85;
   // A remote read is rejected only after it has waited for the busy event loop of each replica. With expensive reads, that
   // can take its whole timeout.
   const remoteReadShareMax = costMs > 0.04 * timeoutMs ? 1.1 : 0.5;
