@@ -333,8 +333,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime`. Once it has answered a report, stop waiting for the masters'
-    // time.
+    // A custom master client may never call `learnTime`, so stop waiting for the time once it has answered a report.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);
