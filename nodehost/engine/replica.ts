@@ -737,7 +737,8 @@ export class Replica
     if (out.committed.length > 0 && this.working) {
       this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
-      this.#timeBacklog();
+      this.applyDelay ??= new ApplyDelay();
+      if (!this.applyDelay.isTiming) this.applyDelay.begin(this.rsm.applied + this.rsm.backlog, this.#ports.env.now());
     }
     if (out.readStates.length > 0) {
       this.#requests?.confirm(out.readStates, this.rsm.applied);
@@ -798,20 +799,11 @@ export class Replica
     this.applyDelay?.excuse(fromMs, this.#ports.env.now());
   }
 
-  /** Measures how long the newest committed entry waits until it is applied, unless an entry is being timed already. */
-  #timeBacklog(): void {
-    this.applyDelay ??= new ApplyDelay();
-    if (!this.applyDelay.isTiming) this.applyDelay.begin(this.rsm.applied + this.rsm.backlog, this.#ports.env.now());
-  }
-
   onApplied(): void {
     const { applied } = this.rsm;
     if (!this.working || applied <= this.#reportedApplied || this.isRestoring) return;
     this.#reportedApplied = applied;
-    this.applyDelay?.onApplied(applied, this.#ports.env.now);
-    // Do not wait for the next commit. A replica that hangs in an entry that it already has would otherwise report a short
-    // delay, and an equally slow leader would hand over to it.
-    if (this.rsm.backlog > 0) this.#timeBacklog();
+    this.applyDelay?.onApplied(applied, this.#ports.env.now, this.rsm.backlog > 0);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
     if (this.#requests?.measureWindow() === true) this.#ports.capacity.writes.wakeOne(this);

@@ -370,9 +370,9 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "read-at-rest-unconfirmed",
     file: "nodehost/raft/raft.ts",
-    find: "    wakeForRequest(this.#s);\n    localRead(this.#s, key);\n",
+    find: "    wakeForRequest(this.#state());\n    localRead(this.#state(), key);\n",
     replace:
-      '    const s = this.#s;\n    const rests = s.quiesced && s.role === "leader";\n    this.#advanceAndWake(nowMs);\n    if (rests) s.out.readStates = [{ key, index: s.log.commit }];\n    else localRead(s, key);\n',
+      '    const s = this.#state();\n    const rests = s.quiesced && s.role === "leader";\n    this.#advanceAndWake(nowMs);\n    if (rests) s.out.readStates = [{ key, index: s.log.commit }];\n    else localRead(s, key);\n',
     invariant: "a quiescent leader answers reads without a round (R16)",
   },
   {

@@ -33,6 +33,8 @@ export class ApplyDelay {
   #meanMs = 0;
   #bucketMs = 0;
   #lastLateDelayMs = 0;
+  /** Set if the timed entry was applied, and later entries were left waiting. These are not timed until the next commit. */
+  #leftWaitingMs: TimeMs | undefined;
 
   get isTiming(): boolean {
     return this.#index !== 0;
@@ -57,11 +59,15 @@ export class ApplyDelay {
   /** Forgets the entry that is being timed, because a snapshot has replaced it. */
   cancel(): void {
     this.#index = 0;
+    this.#leftWaitingMs = undefined;
   }
 
-  onApplied(applied: Index, now: () => TimeMs): void {
+  /** `hasBacklog` is true if further committed entries are waiting. */
+  onApplied(applied: Index, now: () => TimeMs, hasBacklog = false): void {
+    if (!hasBacklog) this.#leftWaitingMs = undefined;
     if (this.#index === 0 || applied < this.#index) return;
     const nowMs = now();
+    if (hasBacklog) this.#leftWaitingMs = nowMs;
     const delayMs = nowMs - this.#sinceMs;
     this.#index = 0;
     this.#meanMs += NEWEST * (delayMs - this.#meanMs);
@@ -80,11 +86,12 @@ export class ApplyDelay {
    * Like `delayMs`, but at least the delay of a recent late entry. Other voters compare themselves with this value.
    * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. If
    * the averages were compared, a stalled leader would transfer its leadership to an equally slow voter that just
-   * happens to be between two stalls.
+   * happens to be between two stalls. For the same reason, it includes the wait of entries that are not timed.
    */
   peakDelayMs(nowMs: TimeMs): number {
     const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;
-    return Math.max(this.delayMs(nowMs), isRecent ? this.#lastLateDelayMs : 0);
+    const untimedMs = nowMs - (this.#leftWaitingMs ?? nowMs);
+    return Math.max(this.delayMs(nowMs), untimedMs, isRecent ? this.#lastLateDelayMs : 0);
   }
 
   isOftenLate(nowMs: TimeMs): boolean {
