@@ -162,14 +162,37 @@ test("close, stop and crash of the leader: every request is settled exactly once
   }
 });
 
+test("later commands of a burst to a custom state machine skip the capacity checks, but not the limits", async () => {
+  const cluster = await SimCluster.open({ hosts: 1 }, 1);
+  const host = cluster.host(await cluster.leader());
+  const shardId = SHARD + 1;
+  const create = () => ({
+    update: () => ({ value: 1 }),
+    lookup: () => 0,
+    saveSnapshot: async () => {},
+    recoverFromSnapshot: async () => {},
+    close: () => {},
+  });
+  const members = new Map([[1, host.raftAddress]]);
+  await cluster.world.until(host.startReplica(members, false, create, { shardId, replicaId: 1 }));
+  await cluster.world.run(3_000);
+  const session = noOpSession(shardId);
+  const small = Array.from({ length: 3 }, () => host.propose(session, "x"));
+  const big = host.propose(session, new Uint8Array(5 * 1024 * 1024));
+  assert.equal(big.outcome?.error?.code, "DL_ERR_PAYLOAD_TOO_BIG");
+  const many = host.proposeBatch(session, new Array(300_000).fill("x"));
+  assert.equal(many.outcome?.error?.code, "DL_ERR_SYSTEM_BUSY");
+  await cluster.world.run(1_000);
+  for (const { outcome } of small) assert.equal(outcome?.code, "completed");
+  await cluster.close();
+});
+
 test("limits are checked before anything is queued: payload, batch, snapshot overhead, target", async () => {
   const cluster = await SimCluster.open({ hosts: 1 }, 1);
   const at = await cluster.leader();
   await cluster.put(at, "a", "1");
   const host = cluster.host(at);
   const session = noOpSession(SHARD);
-  // Later commands of a burst skip some checks, but not these.
-  for (let i = 0; i < 3; i++) host.propose(session, kvPut("a", "1"));
   const big = host.propose(session, new Uint8Array(5 * 1024 * 1024));
   assert.equal(big.outcome?.error?.code, "DL_ERR_PAYLOAD_TOO_BIG");
   const many = host.proposeBatch(session, new Array(300_000).fill(kvPut("a", "2")));
