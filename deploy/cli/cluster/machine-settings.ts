@@ -62,7 +62,7 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
 /**
  * Returns the settings for the NATS servers that `serve` runs itself. With TLS, the control messages between masters
  * and hosts must be signed by default. The reason is that clients also have certificates that NATS accepts, so only
- * signatures keep them from sending requests to hosts.
+ * signatures keep them from sending control messages to hosts.
  */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);

@@ -13,9 +13,10 @@ import { configFileKeys } from "./config-file.js";
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
 /**
- * Returns the addresses of the admin APIs, in the order in which to try them. If the configuration file lists no
- * masters, and the data directory has no master's socket, the default address is used. `note` then gets a warning,
- * because the master at that address may belong to another deployment on this machine.
+ * Returns the addresses of the admin APIs, in the order in which to try them. If neither `flag` nor the setting
+ * `masters` is given, and the data directory has no master's socket, the default address is used. If there is a
+ * configuration file with other settings, `note` then gets a warning, because the master at that address may belong to
+ * another deployment on this machine.
  */
 export function masterAddresses(
   flag: string | undefined,
