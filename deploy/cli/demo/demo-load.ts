@@ -9,7 +9,8 @@ import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./de
 
 /**
  * Timeout of a write. It is long, so that a slow answer still counts. It does not affect the measured gaps between
- * writes, because a writer starts another write without waiting for this timeout (see `HEDGE_MS` in demo-writer.ts).
+ * writes, because a writer starts another write without waiting for this timeout, as long as fewer than `IN_FLIGHT_MAX`
+ * writes are in flight (see `HEDGE_MS` in demo-writer.ts).
  */
 const WRITE_TIMEOUT_MS = 3_000;
 /**

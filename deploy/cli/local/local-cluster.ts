@@ -291,7 +291,7 @@ async function awaitHost(host: Member): Promise<void> {
   }
 }
 
-/** Asks the master at this address for its status. */
+/** Requests the deployment's status through the master at this address only. A follower asks the leader. */
 export async function statusAt(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
   const client = new MasterClient(apiAddress);
   try {
