@@ -88,8 +88,8 @@ async function loadDefinitions(module: string) {
 
 /**
  * Returns the keyspaces to check: those that run the module's app. Keyspaces that `restore --as` has created are left
- * out. If the backup has only one other keyspace, that keyspace is chosen whatever its app. The reason is that an app
- * is usually named after the module's file, and the file of a new release often has a different name.
+ * out, unless they have been promoted. If only one keyspace remains, it is chosen whatever its app. The reason is that
+ * an app is usually named after the module's file, and the file of a new release often has a different name.
  */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);

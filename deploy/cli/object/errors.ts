@@ -109,8 +109,8 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // A shard returns only its newest failures. If one of them was already printed, the list reaches back to the previous
-  // poll. So a shard's failure can have been missed only if every failure that this shard has returned is new.
+  // If a shard has too many given-up effects to list, it returns the newest of each effect name. So this check assumes
+  // that a given-up effect was missed only if all those that its shard has returned are new.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;

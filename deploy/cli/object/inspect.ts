@@ -17,7 +17,10 @@ interface NamedObject {
   readonly key: string;
 }
 
-/** Prints one object. The exit code is 1 if there is neither an object nor a task for it. */
+/**
+ * Prints one object. The exit code is 1 if the object does not exist and has no waiting message, failing task or
+ * given-up effect.
+ */
 export async function getObject(call: Call, { keyspace, type, key }: NamedObject): Promise<number> {
   const { output } = call;
   const isThere = (found: ObjectInspection): boolean =>

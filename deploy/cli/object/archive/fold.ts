@@ -85,7 +85,7 @@ export class ArchiveExportBuilder {
    * changes in order, from the base directory (format.ts) that contains that time up to the last mark.
    *
    * Each base begins with a listing of all objects, including unchanged ones, so a record alone does not prove a
-   * change. Therefore the object's revisions are compared, because its revision changes whenever the object does.
+   * change. Therefore the object's revisions are compared, because a listing does not change the revision.
    * Revisions can repeat after a restore, so a checksum of the state is compared too.
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {

@@ -31,8 +31,8 @@ import { type ArchiveReader, basesIn, isArchiveDamage, type Position, undefinedI
 
 const MIB = 1024 * 1024;
 /**
- * Interval at which marks are written while a file stays open. It limits their number, because each mark costs two
- * fsyncs.
+ * Minimum interval between the marks that are written while a file stays open. It limits their number, because each
+ * mark costs two fsyncs.
  */
 const MARK_INTERVAL_MS = 1_000;
 /**
