@@ -20,7 +20,7 @@ export class PlannerProcess implements PlannerRunner {
   readonly #path: string;
   #child: ChildProcess | undefined;
   #call: { readonly answer: (value: unknown) => void; readonly fail: (error: unknown) => void } | undefined;
-  /** Set if the child process has exited, which may happen between two calls. It says why. */
+  /** Set if the child process has exited or failed, which may happen between two calls. It says why. */
   #ended: Error | undefined;
 
   constructor(path: string) {

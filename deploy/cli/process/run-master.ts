@@ -103,8 +103,9 @@ export interface MasterContext {
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
   /**
-   * Asks the running masters for the state of shard 0. `present` has the ids of the replicas of shard 0 that have data
-   * in this master's directory. An empty directory stays empty until the promise resolves.
+   * Resolves to the state of shard 0 as the running masters have reported it, or to undefined if there is no usable
+   * answer. `present` has the ids of the replicas of shard 0 that have data in this master's directory. An empty
+   * directory stays empty until the promise resolves.
    */
   readonly known: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   readonly assumeNew: boolean;

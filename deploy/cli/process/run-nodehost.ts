@@ -51,9 +51,9 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
 }
 
 /**
- * Returns the number of hosts that the setting `instances` asks for. "auto" depends on the machine's cores, but
- * includes at least all hosts that have data in the directory, so that no replica is missing after a move to a machine
- * with fewer cores. An explicit number is rejected if it is too low to include these hosts.
+ * Returns the number of hosts that the setting `instances` asks for. "auto" depends on the machine's cores and memory,
+ * but includes at least all hosts that have data in the directory, so that no replica is missing after a move to a
+ * machine with fewer cores. An explicit number is rejected if it is too low to include these hosts.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await highestInstanceWithData(data, instancesForMachine(), readHostId);
