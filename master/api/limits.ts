@@ -24,7 +24,7 @@ interface LimitsRequest extends Audit {
 }
 
 /**
- * Changes the limits and returns them. A request without new values changes nothing. Rejects with
+ * Changes the limits and returns them. A request without new values or `reset` changes nothing. Rejects with
  * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_VERSION if the request changes the limit of the snapshot bandwidth, and
  * the feature level is too low for that.
  */

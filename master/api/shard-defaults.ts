@@ -15,7 +15,7 @@ interface DefaultsRequest extends Audit, ShardDefaults {
 }
 
 /**
- * Changes the shard defaults and returns them. A request without new values changes nothing. Rejects with
+ * Changes the shard defaults and returns them. A request without new values or `reset` changes nothing. Rejects with
  * DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the feature level is too low for shard defaults.
  */
 export async function setShardDefaults(

@@ -65,7 +65,8 @@ function sortOf(word: string): ShardSort | undefined {
 
 /**
  * Returns the first `limit` matching shards in the requested order. `found` counts all matches, and `before` counts the
- * matches whose ids are at most `after`. The generator yields no values: each `yield` only lets the caller pause.
+ * matches whose ids are at most `after`. With a `sort`, `after` is ignored and `before` is 0. The generator yields no
+ * values: each `yield` only lets the caller pause.
  */
 export function* selectShards(leading: LeaderState, wanted: Wanted) {
   const { view, plan } = leading;
