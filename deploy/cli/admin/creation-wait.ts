@@ -55,8 +55,8 @@ export async function untilCreated(
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
     const [first] = left;
     if (first === undefined) return "";
-    // Here the id 0 is a placeholder for a shard that the masters have not created yet. The reason for its delay is
-    // then in the masters' status.
+    // Here the id 0 is a placeholder for a shard that the masters have not created yet. It has no specific reason
+    // for its delay, so show the reason from the masters' status if there is one.
     const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
     return `${left.length} of the shards: ${reason}`;
   };

@@ -24,7 +24,7 @@ import type { Output } from "../common/output.js";
 import { parseIdArgument } from "../common/words.js";
 import { confirmationExitCode, isDryRun } from "./changes.js";
 
-/** The flags that all `drumline data` commands use to locate a host's data directory and log directory. */
+/** The flags that locate a host's data and log directories, in all `drumline data` commands except `checkdisk`. */
 export interface DataFlags {
   readonly data: string;
   readonly walDir?: string;

@@ -91,7 +91,7 @@ async function complete(directory: string, text: string) {
   const { entries, warnings } = manifest;
   const stored = await StoredBackup.local(directory);
   for (const { shardId, checked } of entries) {
-    // Verify each checked export, and remove the export of a shard that failed. An earlier attempt to export that
+    // Verify each export that the master has checked, and remove any other export. An earlier attempt to export the
     // shard's keyspace may have left an export that is inconsistent with the others.
     if (checked) await stored.verify(shardId);
     else await files.remove(path.join(directory, exportName(shardId)));

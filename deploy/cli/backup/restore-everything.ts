@@ -262,7 +262,8 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
 /**
  * True if the name of the keyspace that is being restored belongs to an existing keyspace, and that keyspace is empty.
  * `drumline serve` creates such a keyspace at its first start. The restore may delete that keyspace if nobody has used
- * it.
+ * it. Always false if the existing keyspace is an unpromoted copy from a backup, or if the restored keyspace does not
+ * hold objects.
  */
 async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
