@@ -230,7 +230,7 @@ export interface PrunableBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
   readonly complete: boolean;
-  /** Removes the backup. Resolves to false if the removal has failed. */
+  /** Removes the backup. A failure resolves to false for a backup on another master, and rejects for a local one. */
   remove(): Promise<boolean>;
 }
 

@@ -32,7 +32,7 @@ export interface BackupTarget {
   save(shardId: ShardId, source: ExportSource): Promise<Index>;
   /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
   finish(manifest: Manifest): Promise<readonly string[]>;
-  /** Throws if the receiver of the backup has gone away. */
+  /** Throws if the receiver of the backup has gone away, or has stopped reading. */
   checkWanted(): void;
 }
 

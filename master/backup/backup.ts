@@ -167,8 +167,8 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
 
 /**
  * Begins the backup at its target, and exports shard 0. The returned `db` is a view of shard 0 with the same splits and
- * slot ranges as that export. That is not guaranteed if a split is still in progress when the time or the attempts run
- * out.
+ * slot ranges as that export. That is not guaranteed if a split still overlaps the export when the time or the attempts
+ * run out.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;

@@ -3,7 +3,7 @@
  * log of shard 0, so new kinds are only appended, and a changed body needs a new version. Version 2 is used only for
  * specs and keyspaces that version 1 cannot represent.
  *
- * Each command carries its preconditions (the expected step, attempt, lineage and config change index), because a
+ * Commands carry their preconditions, if any (the expected step, attempt, lineage or config change index), because a
  * command that a former leading master proposed may be committed after the commands of its successor.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
@@ -155,7 +155,7 @@ export type Command =
       readonly text: string;
       readonly atMs: number;
     }
-  /** Raises `nextReplicaId` above the highest replica id that hosts report, so that no id is assigned twice. */
+  /** Raises `nextReplicaId` above the replica ids that hosts report or a backup contains, so that none is reused. */
   | { readonly kind: "observeReplicaIds"; readonly highest: ReplicaId }
   | { readonly kind: "setLimits"; readonly limits: MasterLimits }
   | { readonly kind: "setFeatureLevel"; readonly level: number }
