@@ -78,8 +78,8 @@ interface MainShape {
 }
 
 /**
- * Creates the keyspace `main` at the first start. At later starts, compares it with the options in `shape`. `address`
- * is the address of the master's admin API.
+ * Creates the keyspace `main` at the first start. At later starts, warns if it differs from the options in `shape`, and
+ * tries to turn on automatic splitting if `shards` is "auto". `address` is the address of the master's admin API.
  */
 export async function ensureMainKeyspace(starting: StartupContext, address: string, shape: MainShape): Promise<void> {
   const { shards, storage } = shape;
@@ -236,8 +236,8 @@ export function whyKeyspaceIsIncomplete({ master, host }: StartupContext): strin
 }
 
 /**
- * Returns why no replica in the host's data directory may run: it is an outdated copy, or two processes use it. Returns
- * "" if the directory is fine.
+ * Returns why no replica in the host's data directory may run: the directory is an outdated copy, two processes use it,
+ * or the host was removed. Returns "" if the directory is not refused.
  */
 export function directoryFaultOf(host: NodeHost): string {
   return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;

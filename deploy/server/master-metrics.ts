@@ -22,8 +22,8 @@ import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
 /**
- * Minimum interval between two capacity forecasts, which predict whether repairs would fit on the hosts. A forecast
- * tries thousands of placements, so it is computed at most this often, however frequent the scrapes are.
+ * Interval between two capacity forecasts for the metrics. A forecast predicts whether repairs would fit on the hosts.
+ * It tries thousands of placements, so all scrapes within this interval share one forecast.
  */
 const FORECAST_EVERY_MS = 10_000;
 

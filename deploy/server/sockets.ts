@@ -35,7 +35,7 @@ export async function makeSockets(data: string): Promise<Sockets> {
   let folder = run;
   if (!(await holdsSockets(run))) {
     await rmdir(run);
-    // Use the system's temporary directory, or /tmp if a path in TMPDIR would also be too long for a socket.
+    // Use the system's temporary directory, or /tmp if a socket path in TMPDIR is unusable, for example too long.
     folder = await mkdtemp(join(isUsable(join(tmpdir(), "drumline-XXXXXX")) ? tmpdir() : "/tmp", "drumline-"));
     await symlink(folder, run);
   }
