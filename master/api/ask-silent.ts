@@ -1,5 +1,5 @@
 /**
- * Asks silent hosts whether they are alive. This is done before every admin request that gives up replicas because
+ * Asks silent hosts which replicas they run. This is done before every admin request that gives up replicas because
  * their hosts are silent.
  */
 import { OpError } from "../../shared/errors.js";

@@ -57,7 +57,7 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
   return `the backups of master ${master.replicaId} are not known: ${errorText(error)}`;
 }
 
-/** Lists this master's backups: those in the directory, and those that it has made since it started. */
+/** Lists this master's backups: those in the directory, and the latest ones that it has made since it started. */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");
   if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
