@@ -4,7 +4,10 @@ import { type ErrorCode, isErrorCode } from "../../shared/errors.js";
 
 export interface CommandResult {
   readonly code: "ok" | ErrorCode;
-  /** Usually the id of the created or existing shard or operation, or else 0. Some commands return a count instead. */
+  /**
+   * Usually the id of the created or existing shard or operation, or else 0. Some commands return another number
+   * instead, for example a count or a lineage.
+   */
   readonly id: number;
   /** Reason for a refusal; empty if `code` is "ok". */
   readonly detail: string;

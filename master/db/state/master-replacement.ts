@@ -13,7 +13,7 @@ export interface MasterReplacement {
   readonly oldId: ReplicaId;
   /**
    * The id for the new master: the next unused replica id at the time when the replacement began. Once a current or
-   * former member has this id, the new master has been added.
+   * former member has this id, even one at another address, the replacement has nothing left to add.
    */
   readonly newId: ReplicaId;
   /** The lineage of shard 0 when the replacement began. A recovery of shard 0 ends the replacement. */

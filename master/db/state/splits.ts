@@ -103,8 +103,8 @@ export type SplitCommand =
    */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
-   * Records a split that a retired shard reports, but that shard 0 does not know because it was restored from an older
-   * backup. Until this command is applied, the children are treated as ordinary shards.
+   * Records a split that a retired shard reports, but that shard 0 does not know, for example because it was restored
+   * from an older backup. Until this command is applied, the children are treated as ordinary shards.
    */
   | {
       readonly kind: "adoptSplit";

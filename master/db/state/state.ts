@@ -35,8 +35,8 @@ export interface MasterView {
   readonly deploymentId: number;
   readonly featureLevel: number;
   /**
-   * The last lineage of shard 0 that an operator has confirmed. After a recovery of the masters the lineage is higher,
-   * and the masters plan no changes until it is confirmed (see update-recovery.ts).
+   * The last lineage of shard 0 that an operator has confirmed. While the current lineage is higher, for example after
+   * a recovery of the masters, the masters plan no changes (see update-recovery.ts).
    */
   readonly confirmedLineage: number;
   readonly nextShardId: ShardId;
@@ -68,7 +68,8 @@ export interface MasterView {
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
    * The name of the keyspace that was the only one when a second keyspace was last added; "" if there is no such
-   * keyspace. It is the default keyspace (default-keyspace.ts), unless it has been deleted since.
+   * keyspace. It may have been deleted since. While an ordinary keyspace has this name, that keyspace is the default
+   * (default-keyspace.ts).
    */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
