@@ -101,7 +101,7 @@ export class FailureHistory {
 
   /**
    * Records a report that arrives `sinceMs` after the previous one. If the host is unreachable for its peers at this
-   * time, the interval is added to the outage's `reportingMs`.
+   * time, the interval is added to the outage's `reportingMs`, but at most `suspectMs` of it.
    */
   noteReport(sinceMs: number, nowMs: number): void {
     const { suspectMs } = this.#timing;

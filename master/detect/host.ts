@@ -183,8 +183,8 @@ export class TrackedHost {
   }
 
   #judgeNewStart(info: NodeHostInfo, fresh: boolean): Judgement {
-    // `directoryFault` means that peers have detected that the new process runs on a copy of the data directory. The
-    // new process must not replace the original one, which is still reporting.
+    // `directoryFault` means that the new process refuses its data directory, for example because peers have detected
+    // that the directory is a copy. The new process must not replace the original one, which is still reporting.
     if (fresh && !this.stopping && info.directoryFault !== "") return { verdict: "cloned", why: info.directoryFault };
     const { recoveredSequence } = info;
     if (recoveredSequence >= this.#durableSequence) return ACCEPTED;
@@ -239,8 +239,8 @@ export class TrackedHost {
     // After an announced stop, the host's peers need a moment to reconnect, which must not count as an outage.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
-    // A restart without an announced stop is a crash, unless this master was cut off and may have missed the
-    // announcement.
+    // A restart without an announced stop is a crash, unless the host is in maintenance, or this master could not
+    // receive reports for a while and may have missed the announcement.
     else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 

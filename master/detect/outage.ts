@@ -2,7 +2,7 @@
  * Limits repairs when many hosts are silent at the same time, because this master is then probably isolated, or the
  * cause is temporary. If half of the hosts are silent (a third, with ten or more hosts), that is a large outage: the
  * masters only observe, and they repair nothing unless an operator acknowledges the loss. If a smaller share of the
- * hosts is silent, only a few repairs run at a time ("brake").
+ * hosts is silent, but more than 20 % and more than two hosts, only a few repairs run at a time ("brake").
  *
  * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. It ends
  * when the number of silent hosts has been below the threshold for `downMs`, because a new master would not suspend

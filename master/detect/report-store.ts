@@ -38,8 +38,8 @@ export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfo
 
 /**
  * The parts of a host's stored report that must be requested again, because they do not match the host's checksums
- * after a delta (a partial report with the changes). Each checksum covers one group of shards, called a bucket. Either
- * some `buckets` are requested, or everything (`all`).
+ * after a delta (a partial report with the changes). Running replicas have one checksum per group of shards, called a
+ * bucket. Either some `buckets` are requested, or everything (`all`), as when the list of stored replicas differs.
  */
 export interface ReportChecksumMismatch {
   readonly buckets: readonly number[];
@@ -237,7 +237,7 @@ export class ReportStore implements ReportView {
 
   /**
    * True if a delta (a partial report) of this host can be applied, because a full report from the same start of the
-   * host is stored.
+   * host is stored. False if that report lists two running replicas of one shard.
    */
   takesDelta(info: NodeHostInfo): boolean {
     const before = this.#hosts.get(info.hostId);
@@ -245,7 +245,7 @@ export class ReportStore implements ReportView {
   }
 
   /**
-   * Handles a delta (a partial report) that cannot be applied because no matching full report is stored. Only one thing
+   * Handles a delta (a partial report) that cannot be applied, which means that `takesDelta` is false. Only one thing
    * is kept from it: the highest fencing token (a master's lineage and term) that the host has obeyed. That token is
    * safe to use without a full report, because it never decreases.
    */
