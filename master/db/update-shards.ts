@@ -144,8 +144,8 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
 }
 
 /**
- * Records the memberships that leaders have reported, skipping outdated, unknown and invalid entries. The result's `id`
- * is the number of shards that were updated.
+ * Records the given memberships as confirmed, skipping outdated, unknown and invalid entries. The result's `id` is the
+ * number of shards that were updated.
  */
 export function confirmMembership(state: MasterState, entries: readonly MembershipToConfirm[]): CommandResult {
   let advanced = 0;

@@ -1,7 +1,7 @@
 /**
  * applyCommand is the only way to change the state of shard 0. Every input, even invalid bytes, gives a typed result
- * and never throws (simulator invariant M8): an entry that throws would crash all masters, now and at every replay.
- * Nothing depends on a clock, on randomness or on insertion order, so all masters reach the same state.
+ * and never throws: an entry that throws would crash all masters, now and at every replay. Nothing depends on a clock,
+ * on randomness or on insertion order, so all masters reach the same state (simulator invariant M8).
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";

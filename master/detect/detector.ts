@@ -83,8 +83,8 @@ export class FailureDetector {
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
   #unasked: ApiProbe | undefined;
   /**
-   * The hosts that no peer has managed to connect to so far, or that have not managed to connect to any peer: all their
-   * incoming or all their outgoing attempts have been unsuccessful (isolation.ts). Updated at each tick.
+   * The hosts whose incoming connections are all failing, or whose outgoing connections are all failing, according to
+   * the current reports (isolation.ts). Updated at each tick.
    */
   #unreached: PeerConnectivity["unreached"] = new Set();
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
@@ -437,8 +437,8 @@ export class FailureDetector {
     if (led < shards * KNOWN_PART) return false;
     // Once the warm-up (a new leading master's wait for reports) has lasted long enough, a single missing machine does
     // not prolong it. That is often the previous leader's machine, which has failed, so its report would never come.
-    // The machine still gets a full timeout before its replicas are replaced. The exception is a deployment with only
-    // two machines, where losing one machine is a large outage.
+    // The machine still gets a full timeout before its replicas are replaced. With only two machines, the warm-up does
+    // wait for the missing one, because losing one of two machines is a large outage.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
@@ -517,8 +517,8 @@ export class FailureDetector {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      // On a master that does not lead, `registered` is undefined for every host. That master must still find the
-      // isolated hosts, so that it ignores what they report about others.
+      // Only the leading master updates `registered`, so on other masters it may be undefined. They must still find the
+      // isolated hosts, so that they ignore what those hosts report about others.
       const isMember = registered === undefined ? !this.#leading : !registered.removed;
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);

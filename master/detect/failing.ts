@@ -33,7 +33,8 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
  * True if the reporter, and not the target, is to blame. When a link is broken, each end reports the other as
  * unreachable. The end that more hosts report as unreachable is at fault. A tie always goes to the same end, so that
  * one broken link costs only one host. A reporter that is known to be cut off is to blame even if nobody complains
- * about it, because such a host complains about everybody.
+ * about it, because such a host complains about everybody. That rule does not apply if the target is cut off or failing
+ * too.
  */
 function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boolean {
   const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
