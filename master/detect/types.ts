@@ -70,8 +70,8 @@ export interface HostView {
   readonly unheard: boolean;
   /**
    * True if the host has been silent for longer than `outageWindowMs`. It cannot become true during a large outage, in
-   * which many hosts are silent together. If it was true before the outage began, it stays true. Only a report from the
-   * host resets it.
+   * which many hosts are silent together. If it was true before the outage began, it stays true. A report from the host
+   * resets it. It is also false while the masters wait for the host's failed zone to return (zones.ts).
    */
   readonly longSilent: boolean;
   /**
@@ -80,8 +80,8 @@ export interface HostView {
    */
   readonly fails?: boolean;
   /**
-   * True if the host has recently crashed or been unreachable more than once, but not necessarily often enough to count
-   * as failing.
+   * True if the host has recently crashed or been unreachable more than once, or had one long outage while it was
+   * running. That is not necessarily enough to count as failing.
    */
   readonly isUnsteady?: boolean;
   /**
@@ -162,7 +162,7 @@ export interface DetectorView {
   readonly isNew: boolean;
   /** True if the planner may restart stopped replicas on the hosts that have their data. */
   readonly mayRestart: boolean;
-  /** True if the planner may repair shards, create shards, and remove zombies (replicas that are no longer members). */
+  /** True if the planner may repair shards, create shards, and remove zombies (replicas that are not members). */
   readonly mayPlan: boolean;
   /** Fraction of the normal number of concurrent repairs, 0 to 1. */
   readonly repairFraction: number;

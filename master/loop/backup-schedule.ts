@@ -136,9 +136,9 @@ export class BackupSchedule {
   /**
    * True if a missed backup may be made now.
    *
-   * After shard 0 was rebuilt from a backup, that is not allowed until an operator has confirmed the result, for two
-   * reasons. The masters may not know all shards yet. Also, a new backup makes retention delete old ones, which could
-   * include the backup that is being restored.
+   * After shard 0 was rebuilt, from a surviving master or from a backup, that is not allowed until an operator has
+   * confirmed the result, for two reasons. The masters may not know all shards yet. Also, a new backup makes retention
+   * delete old ones, which could include a backup that is being restored.
    *
    * In all other cases the backup waits until every shard has a leader, for at most `SHARDS_WAIT_MS`.
    */

@@ -107,7 +107,7 @@ export class EventDetector {
    * Returns commands that record hosts as lost if they have been silent for a long time. The record is needed because
    * restarted masters do not know how long a host has been silent: after a power cut they would wait for it in vain.
    * Each outage is recorded only once, so that the record does not come back after an operator has undone it. Hosts
-   * without members are skipped, because the masters never wait for them.
+   * without members are skipped, because their silence never counts towards a large outage.
    */
   #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
     if (!detector.mayPlan || observeOnly !== "") return [];

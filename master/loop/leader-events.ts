@@ -1,7 +1,7 @@
 /**
  * Records the leader transfers that the masters start by themselves. A new host can attract thousands of leaderships,
- * and their events would flood the event log. So the first transfer is recorded immediately, and those that follow
- * within a period share one event.
+ * and their events would push all other events out of the event log. So the first transfer is recorded immediately, and
+ * those that follow within a period share one event.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
