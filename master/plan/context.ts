@@ -105,8 +105,8 @@ export class PlanContext {
 
   /**
    * True if the operation has been stuck at one step for `downMs` without transferring data, for example because its
-   * shard has lost its quorum. Such an operation no longer counts towards the limits on concurrent repairs. Otherwise a
-   * few stuck shards would block all repairs.
+   * shard has lost its quorum. Such an operation no longer counts towards the limits on concurrent repairs and moves.
+   * Otherwise a few stuck shards would block all repairs.
    */
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;

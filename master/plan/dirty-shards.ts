@@ -2,8 +2,9 @@
  * Tracks which shards the planner must check again. Nearly all shards match their spec, and keep matching it until one
  * of their inputs changes: the shard record, a report about a replica, or the state of a host that has a replica. So
  * each pass checks only the changed shards, the shards that the last plan left unsettled (`Plan.open`), and some of the
- * others in rotation. A shard can be unsettled without needing an action, for example while it waits for a leader. A
- * new leading master checks all shards.
+ * others in rotation. A shard can be unsettled without needing an action, for example while it waits for a leader. For
+ * the shards in `Plan.waiting`, shard-checks.ts decides when they are checked again. A new leading master checks all
+ * shards.
  *
  * Invariant: a shard is skipped only if plan() has found it idle or merely waiting since the last change of its inputs.
  */

@@ -16,7 +16,10 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
   return new PlanContext(view, view.detector.effectiveMs, 0).slow.hosts;
 }
 
-/** For each reporting host, the peers with which it has recently failed to exchange Raft messages. */
+/**
+ * Returns the hosts that report but have recently failed to exchange Raft messages with some peers, each with those
+ * peers. A broken link is listed under only one of its two hosts.
+ */
 export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
   return hostsWithBrokenLinks(new PlanContext(view, view.detector.effectiveMs, 0));
 }

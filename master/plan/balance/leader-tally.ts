@@ -84,8 +84,8 @@ export class LeaderTally {
    * make the tally less even. A move is harmless in two cases. Either the receiver has fewer leaders than `from`, or
    * both hosts stay within a fixed band around the mean, which is as wide as the tolerance.
    *
-   * For example, with a mean of 40 and a tolerance of 4 the band is 38 to 42. If `from` has 39 leaders, the threshold
-   * is 42.
+   * For example, with a mean of 80 the tolerance is 4, and the band is 78 to 82. If `from` has 79 leaders, the
+   * threshold is 82.
    */
   harmlessBelow(from: HostId): number {
     const bandStart = Math.round(this.mean - this.tolerance / 2);
