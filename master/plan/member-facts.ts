@@ -254,9 +254,10 @@ function isCaughtUp(
   isNonVoter: boolean,
 ): boolean {
   if (leader === undefined || seenByLeader === undefined || seenByLeader.match === 0) return false;
-  // `behindMs` is set if the member has been missing committed entries for unusually long. A new member can be only a
-  // few entries behind and still need a long time, if those entries are large and its link is slow. Promoting it before
-  // it has them would delay commits.
+  // `behindMs` is set if the member has been missing committed entries for unusually long, or if it started with an
+  // empty log and still lacks entries that were committed then. A new member can be only a few entries behind and still
+  // need a long time, if those entries are large and its link is slow. Promoting it before it has them would delay
+  // commits.
   if (isNew && isNonVoter && seenByLeader.behindMs !== undefined) return false;
   return seenByLeader.match + ctx.view.config.catchUpEntries >= leader.info.commit;
 }

@@ -161,7 +161,7 @@ export interface LeaderBalanceMemory {
   readonly backoffs: ReadonlyMap<HostId, LeaderBackoff>;
   /**
    * A fingerprint of the last round's inputs, if that round found nothing to do and nothing to wait for. Rounds are
-   * skipped while the inputs stay the same.
+   * skipped while the inputs stay the same, unless the CPU load of the hosts has been uneven for `calmMs`.
    */
   readonly balancedAt: string | undefined;
   readonly waits: readonly Wait[];
