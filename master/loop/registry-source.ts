@@ -25,7 +25,7 @@ const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /**
  * Maximum number of changed shards in one immediate update (`news`). With this limit, immediate updates publish shards
- * at about the same rate as the periodic messages (`turn`).
+ * at about the same rate as the periodic messages (`turn`). The shards of new splits are included even beyond it.
  */
 const SHARDS_PER_NEWS = 128;
 /**

@@ -68,8 +68,8 @@ export class UnverifiedSenders {
   }
 
   /**
-   * Records a message that the bus has dropped for lack of a valid signature. Returns its alleged sender, or "" if the
-   * message names none.
+   * Records a message that the bus has dropped because it has no valid signature, or is repeated or out of order.
+   * Returns its alleged sender, or "" if the message names none.
    */
   onRefused(message: BusMessage): string {
     const { subject, payload, unverified = "" } = message;
