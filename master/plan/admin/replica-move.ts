@@ -157,8 +157,8 @@ function isWantedThere(
 }
 
 /**
- * Returns why the move may be reverted later. Returns "" if the move leaves the shard spread over machines, zones and
- * labels as well as before.
+ * Returns why the move may be reverted later: the shard has the rule `balance=planner`, or is spread less well over
+ * machines, zones and labels than before. Returns "" otherwise, and always for a shard with the rule `balance=off`.
  */
 function whyWorse(ctx: PlanContext, facts: ShardFacts, oldMember: MemberFacts, { hostId }: HostRecord): string {
   const { spec } = facts.shard;

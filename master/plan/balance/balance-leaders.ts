@@ -75,8 +75,8 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   const stuck = stop === undefined ? yield* improve(round, isHot) : undefined;
   const { actions, transfers, total, isCutShort } = round;
   const transferred = new Set(transfers.map(({ shardId }) => shardId));
-  // The next round is skipped while the inputs equal `balancedAt`. Obstacles and backoffs can end without a change of
-  // the inputs, for example when a member has caught up, so `balancedAt` stays unset while there are any.
+  // The next round may be skipped while the inputs equal `balancedAt`. Obstacles and backoffs can end without a change
+  // of the inputs, for example when a member has caught up, so `balancedAt` stays unset while there are any.
   const isWaiting = isCutShort || total.obstacles.size > 0 || receivers.length < eligible.length;
   memory.leaderBalance = {
     lastRound: transfers,

@@ -113,8 +113,9 @@ function* improveSpread(
 }
 
 /**
- * Returns the shards that may be badly spread over failure domains, sorted by `compareByTableOrder`. With many shards,
- * each round checks only every n-th id, starting at an offset that depends on the seed.
+ * Returns the shards that may be badly spread over failure domains or may break a placement rule, sorted by
+ * `compareByTableOrder`. With many shards, each round checks only every n-th id, starting at an offset that depends on
+ * the seed.
  */
 function* patrol(ctx: PlanContext): SteppedComputation<readonly ShardId[]> {
   const { shards, nextShardId } = ctx.view.db;

@@ -30,7 +30,7 @@ const EXCHANGE_SHARE_MAX = 0.25;
 /** A hot (CPU-intensive) shard that cannot be led on a less busy host, because it has no voter there. */
 export interface BlockedHotShard {
   readonly shard: ShardRecord;
-  /** The hosts that are less busy than the leader's host, the least busy first. */
+  /** The hosts that are so much less busy that they should lead the shard instead, the least busy first. */
   readonly coolerHosts: readonly HostId[];
 }
 
