@@ -97,7 +97,7 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
   const followed = replicaIds(view).length > 0 ? [] : yield* followPlannerModule(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
-  // Balancing is delayed only by repairs that are running, or are queued behind a concurrency limit. A repair that
+  // A repair delays balancing only while it is running, or is queued behind a concurrency limit. A repair that
   // finds no host, or that waits for its next attempt, cannot advance anyway.
   const isRepairing = ctx.repairsOpen + backlog.inAll + backlog.perHost > 0;
   const moves = yield* balanceReplicas(ctx, isRepairing || isSplitting(view, opened), leaders.stuck);

@@ -45,7 +45,7 @@ export interface PlacementRequest {
   readonly acceptsAbsent?: boolean;
   /**
    * If true, the placement waits for a busy host that would spread the shard over more failure domains, however long
-   * that takes. It is set when the shard is fully replicated.
+   * that takes. It is set while the member to replace is still live and healthy, as in a drain.
    */
   readonly waitsForBetterSpread?: boolean;
   /** True if the shard lacks a healthy member. A host that has only just stopped failing is then accepted too. */

@@ -212,8 +212,8 @@ function whyNotMove(
   if (old === undefined && stepTargetOf(operation, "promote") !== undefined && facts.voters.length < voters)
     return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
-  // A move has no time limit, so it must not keep a repair waiting. Cancel it if a voter needs to be replaced. The
-  // repair reuses the move's new member.
+  // A move has no time limit, so it must not keep a repair waiting. Cancel it if an unhealthy voter needs to be
+  // replaced. The repair reuses the move's new member.
   const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m));
   if (unhealthy !== undefined)
     return { state: "canceled", note: `replica ${unhealthy.replicaId} on ${unhealthy.hostId} is replaced first` };
