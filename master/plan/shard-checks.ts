@@ -25,9 +25,9 @@ import type { Wait } from "./waits.js";
  */
 const ALWAYS_CHECKED_MAX = 64;
 /**
- * The maximum number of waiting shards that one pass checks again; the shards take turns. A waiting shard becomes due
- * for a check after a fixed time. So without this limit, a slow pass would make all waiting shards due, which would
- * make the next pass slow too.
+ * The maximum number of waiting shards that one pass checks again only because they are due. A waiting shard becomes
+ * due for a check after a fixed time, and the shards take turns. Without this limit, a slow pass would make all waiting
+ * shards due, which would make the next pass slow too.
  */
 const RECHECKS_MAX = 128;
 /**
@@ -132,8 +132,8 @@ export class ShardChecks {
 
 /**
  * True if it is worth waiting for a report from the shard's leader. That is false in two cases: the shard has no quorum
- * without its silent hosts, and these are all on one machine; or an operator has declared the hosts of all its members
- * lost.
+ * without its silent hosts, and these are all on one machine; or the hosts of all its members have been removed, or
+ * declared lost by an operator.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;

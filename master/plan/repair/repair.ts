@@ -342,8 +342,8 @@ function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFa
 /**
  * True if the old voter may be removed before its replacement is added. If no other host is left, that lets its own
  * host take the new replica (two members never share a host). It is allowed if the voter's host is alive but its data
- * is gone, because such a voter can never help to form a quorum again. A voter on a silent host stays, because it may
- * return with its data.
+ * is gone, because such a voter can never help to form a quorum again. It is also allowed if the voter must leave
+ * because its data is damaged. A voter on a silent host stays, because it may return with its data.
  */
 function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
   if (!mayRemoveBeforeReplacement(oldMember)) return false;

@@ -91,7 +91,7 @@ export class ReplicaAdditions {
     this.samples.push({ to, tookMs, bytesPerSecond: (1_000 * sizeBytes) / tookMs });
   }
 
-  /** Returns the operations that have added or are adding a replica to this shard, within the last `failCoolMaxMs`. */
+  /** Returns the shard's additions that are open, or have ended in any state within the last `failCoolMaxMs`. */
   of(shardId: ShardId): readonly ReplicaAddition[] {
     return this.#byShard.get(shardId) ?? [];
   }

@@ -46,7 +46,7 @@ export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | unde
 
 /**
  * Returns why the new member cannot replace the old member yet: it must first apply the entry at which the old member's
- * `trouble` began. Undefined if it can.
+ * `trouble` began, and must itself be making progress. Undefined if it can.
  */
 export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))

@@ -223,7 +223,7 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
 
 /**
  * Refines the status of a lost member with what the other members know, and with the result of the API probe: the
- * masters' direct call to the API port of the member's silent host.
+ * masters' call to the API port of the member's silent host, made both directly and through other hosts.
  */
 function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
   const { member, lost } = status;
@@ -265,9 +265,9 @@ function statusIfPresent(ctx: PlanContext, { shard }: ShardFacts, member: Member
 }
 
 /**
- * Classifies a member on a silent host. Normally a silent host counts as down only if a shard leader confirms that it
- * cannot reach the host either. This shard has no leader, so the operator's request for the recovery takes the place of
- * that confirmation.
+ * Classifies a member on a silent host. Normally a silent host counts as down only if its peers, for example a shard
+ * leader, confirm that they cannot reach it either. This shard has no leader, so the operator's request for the
+ * recovery takes the place of that confirmation.
  */
 function statusOfSilent(
   ctx: PlanContext,
