@@ -1,6 +1,7 @@
 /**
- * Applies all rules to one shard, and derives its status. The rules run in this order: confirm the membership → create
- * the shard, or continue or open an operation → restart replicas → remove zombies (replicas that are not members).
+ * Applies all rules to one shard, and derives its status. The rules confirm the membership, and only then create the
+ * shard, or continue or open an operation. They also restart replicas and remove zombies (replicas that are not
+ * members). plan.ts puts the resulting actions in order.
  * Nothing here looks at another shard, so no shard can block another.
  */
 
@@ -127,9 +128,9 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
 }
 
 /**
- * True if this master has just become the leader, and has no report yet from the host of at least one member. After a
- * cold start that is true for all shards. Such shards get only a minimal check (`passUnreported`), because computing
- * their full status would delay the processing of reports.
+ * True if this master is still waiting for reports after it became the leader or reconnected to NATS, and has none from
+ * the host of at least one member. After a cold start that is true for all shards. Such shards get only a minimal check
+ * (`passUnreported`), because computing their full status would delay the processing of reports.
  */
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;
@@ -174,8 +175,8 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
 }
 
 /**
- * Returns the membership to record in shard 0, if a current report of a leader has a newer one. The confirmed
- * membership changes in no other way, and never goes back (simulator invariant M6).
+ * Returns the membership to record in shard 0, if a current report of a leader has a newer one. An existing confirmed
+ * membership advances only in this way, and never goes back (simulator invariant M6).
  */
 function toConfirm(
   ctx: PlanContext,

@@ -276,6 +276,6 @@ export interface Plan {
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
-  /** For each nearly full host, why no replica is moved away from it. */
+  /** The nearly full hosts from which no replica can be moved away, each with the reasons. */
   readonly unrelieved?: ReadonlyMap<HostId, readonly ReliefObstacle[]>;
 }

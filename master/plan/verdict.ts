@@ -245,9 +245,9 @@ function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence
     return "presumed";
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
-    // A "down" member counts towards the presumed quorum if its host answers a probe. The member may only seem down: a
-    // leader that is cut off reports its members as unreachable, although they may be running and may have elected
-    // another leader.
+    // A "down" member counts towards the presumed quorum if its host's answer to a probe shows it as running. The
+    // member may only seem down: a leader that is cut off reports its members as unreachable, although they may be
+    // running and may have elected another leader.
     if (member.condition === "down") return replicaFromApiProbe(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.apiProbe?.kind === "pending") return true;

@@ -106,7 +106,7 @@ export function countOversizedShards(view: PlanView): number {
 
 /**
  * Returns a warning line for each keyspace that has large shards which should be split soon, with the number of such
- * shards. It covers all keyspaces, and not only those with `--shards auto`.
+ * shards. It also covers keyspaces that do not use `--shards auto`.
  */
 export function largeShardWarnings(view: PlanView): { readonly count: number; readonly line: string }[] {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);

@@ -31,7 +31,7 @@ const UNEVEN_FACTOR = 2;
  */
 const MIRROR_FACTOR = 2;
 /**
- * The fraction of the free heap that stored answers may use after the split, which copies them to both children. It is
+ * The fraction of the free heap for those stored answers that a split copies to both children (`copiedBytes`). It is
  * half of the fraction that the host budgets for stored answers. This leaves a margin, because above that budget the
  * host's shards refuse commands.
  */
