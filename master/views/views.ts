@@ -210,7 +210,8 @@ interface HostExtras {
   readonly note: string;
   readonly retiredLeaders: number;
   /**
-   * The wall-clock time at which the event log first announced the host as silent; undefined if it has returned since.
+   * The wall-clock time at which the event log first announced the host as silent. Undefined if the log has no such
+   * event, or if the host has returned since.
    */
   readonly announcedAtMs: number | undefined;
 }
