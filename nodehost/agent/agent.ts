@@ -164,8 +164,8 @@ export class MasterAgent {
 
   /**
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
-   * connecting to a new peer. Neither event is the end of a request of the masters, so nothing else would trigger an
-   * early report.
+   * connecting to a new peer. Neither event is the end of a request of the masters, so no request triggers an early
+   * report at that moment.
    */
   #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
     const { env, reportIntervalMs } = this.#options;
@@ -179,8 +179,8 @@ export class MasterAgent {
 
   /**
    * Polls the snapshot transfers of this host, and sends a report when a transfer ends. The masters take the next step
-   * of a repair, and start the next transfer, only after both sender and receiver have reported the end. No request of
-   * the masters triggers a report at that moment.
+   * of a repair, and start the next transfer, when both sender and receiver have reported the end. No request of the
+   * masters triggers a report at that moment.
    */
   #watchTransfers({ clusterInfo }: NodeHostInfo): void {
     const { env, rowOf, reportIntervalMs } = this.#options;

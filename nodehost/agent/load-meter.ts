@@ -11,8 +11,8 @@ import type { LogDb, LogDbMetrics } from "../logdb/port.js";
 export type HostLoadAverages = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
 
 /**
- * A function that returns the number of proposals that this host has answered since its start, and the sum of their
- * latencies.
+ * A function that returns the number of proposals that this host has timed since its start, and the sum of their
+ * latencies. The host times only a sample of its proposals.
  */
 export type ProposalLatencySource = () => { readonly count: number; readonly sum: number };
 
