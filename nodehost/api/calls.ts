@@ -476,8 +476,8 @@ export async function completed(request: RequestState): Promise<{ readonly index
 /**
  * Returns the deadline and signal that apply while a read on an embedded host waits in the replica's query queue. If
  * the caller has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be
- * started together. Under lasting overload the queue still cannot grow forever: a new read is refused if its expected
- * wait exceeds its deadline.
+ * started together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most
+ * of the default timeout, the queue refuses new reads that it expects to wait too long.
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
   const { deadlineMs, timeoutMs } = request;

@@ -67,7 +67,7 @@ export class ReplicaDataVerifier {
   /**
    * Returns the current verdict to a scrub, and starts the check at the first poll. A scrub first appends a log entry
    * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
-   * it is polled. So only a caller that is allowed to append entries can cause this disk load.
+   * it is polled. So only a caller that is allowed to call `markState` can cause this disk load.
    */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;

@@ -26,7 +26,7 @@ export interface PinnedState {
 
 /**
  * One part of a streamed export. The first part has only the description, which is the JSON of export.json without the
- * size. All later parts have only data.
+ * fields `version` and `sizeBytes`. All later parts have only data.
  */
 export interface ExportPart {
   readonly description: string;

@@ -142,7 +142,7 @@ interface Watched {
   contactMs: TimeMs;
   /**
    * `applied` is the applied index at the last poll. `stillMs` is the last time at which the replica was known to keep
-   * up with its shard.
+   * up with its shard, or at which a linearizable read that checked this ended, whatever its result.
    */
   applied: Index;
   stillMs: TimeMs;

@@ -22,7 +22,10 @@ export interface ShardStats {
    * fails.
    */
   readonly resting: boolean;
-  /** Target of the leadership transfer in progress, 0 if there is none. Proposals wait during a transfer. */
+  /**
+   * Target of the leadership transfer in progress, 0 if there is none. Proposals wait during a transfer, except that
+   * those of network clients, of replicated objects and of shard 0 are refused.
+   */
   readonly transferTarget: ReplicaId;
   readonly commitIndex: Index;
   readonly appliedIndex: Index;
