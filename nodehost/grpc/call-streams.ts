@@ -59,8 +59,9 @@ export interface CallStreamsOptions {
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<GrpcServerLimiter, "of">;
   /**
-   * Measures the CPU cost of calls, which determines the window (the limit on open calls). Also counts the calls that
-   * clients have rejected on their own side under overload, as they report them to this host.
+   * Measures the time that calls spend in application code. Expensive calls lower the minimum of the window (the limit
+   * on open calls). Also counts the calls that clients have rejected on their own side under overload, as they report
+   * them to this host.
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */

@@ -191,8 +191,8 @@ export class ObjectService {
 
   /**
    * Returns the caller's name, or undefined without authentication. The server's authentication guard writes each
-   * sender's name into the metadata, unless the sender is a host. So a missing name means that a host is calling, and a
-   * host may call on behalf of the caller `named`.
+   * sender's name into the metadata, unless the sender is a host or a master. So a missing name means that a host or a
+   * master is calling, and these may call on behalf of the caller `named`.
    */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;

@@ -168,8 +168,8 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
         try {
           await host.restartReplica(shardId, replicaId, apps);
         } catch (error) {
-          // A replica that was removed from its shard is expected to fail here. Its start is still attempted, because
-          // the failure reports its leftover data to the masters.
+          // A replica that is no longer a member of its shard is expected to fail here. Its start is still attempted,
+          // because the failure reports its leftover data to the masters.
           const fence = logDb.state({ shardId, replicaId })?.fence;
           if (fence === undefined) {
             env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
