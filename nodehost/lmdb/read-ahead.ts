@@ -109,7 +109,8 @@ export async function withReadAhead(
 }
 
 /**
- * Reads the file's pages in key order, about `windowBytes` at a time. Yields the number of records in each such window.
+ * Reads the file's pages, about `windowBytes` at a time, and yields the number of records in each such window. The
+ * windows follow each other in key order, but the pages within a window are read in file order.
  */
 export async function* readAheadWindows(
   file: string,
