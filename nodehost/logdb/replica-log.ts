@@ -140,7 +140,7 @@ export class ReplicaLog<R extends LogRange> {
   }
 
   /**
-   * Sets the bounds from a checkpoint during recovery. The log has no ranges yet: they are added later, when the
+   * Sets the bounds from a checkpoint during recovery, and drops all existing ranges. Ranges are added later, when the
    * positions of the entries on disk are known.
    */
   adopt(first: Index, last: Index, precedingTerm: Term): void {
