@@ -15,8 +15,8 @@ import type { SegmentSet } from "./wal-segments.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
- * Space at the end of each segment that appends with entries may not use. It is reserved for appends without entries,
- * such as compactions, so that they still fit and can free space.
+ * Space at the end of each segment that appends with new entries may not use. It is reserved for the other appends,
+ * such as compactions and relocations of existing entries, so that they still fit and can free space.
  */
 const RESERVE_BYTES_MAX = 256 * 1024;
 /** Space that all appends leave free in a segment, so that a final seal (an empty frame; see `seal`) always fits. */
@@ -287,8 +287,8 @@ export class WalWriter {
 }
 
 /**
- * Returns the bytes of a segment that an append may use. `hasBlocks` is true if the append has entries. Only appends
- * without entries may use the reserve at the segment's end (see RESERVE_BYTES_MAX).
+ * Returns the bytes of a segment that an append may use. `hasBlocks` is true if the append adds new entries. Only
+ * appends without new entries may use the reserve at the segment's end (see RESERVE_BYTES_MAX).
  */
 function usable(length: number, hasBlocks: boolean): number {
   return length - SEAL_BYTES - (hasBlocks ? Math.min(RESERVE_BYTES_MAX, length / 16) : 0);
