@@ -304,8 +304,8 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly StoredObject[]> {
 }
 
 /**
- * Reads a snapshot, which has sections such as objects and rows, each made of frames. `parts` has a reader for each section
- * that the caller wants, and that reader gets the section's frames. The other sections are skipped.
+ * Reads a snapshot, which has sections such as objects and rows, each made of frames. `parts` has a reader for each
+ * section that the caller wants, and that reader gets the section's frames. The other sections are skipped.
  */
 export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotReaders>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {

@@ -46,7 +46,7 @@ export async function repairTasks(
   return { tasks: count, objects: keys.length, next: isLast ? undefined : next };
 }
 
-/** Returns the selected effects that were given up (have failed permanently), oldest first. */
+/** Returns the selected effects that were given up and never run again (state/given-up.ts), oldest first. */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,
   { type, key, name }: TaskSelection,
