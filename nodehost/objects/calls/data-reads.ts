@@ -141,8 +141,8 @@ export function readFollowPage(
 export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
 
 /**
- * Returns up to `limit` keys after `after`, without those that `isLeftOut` filters out. `next` is set if the scan ended
- * before the page was full. The caller must then fill the page with the keys after `next`.
+ * Returns up to `limit` keys after `after`, without those that `isLeftOut` filters out. `next` is set if the scan
+ * reached its limit before the page was full. The caller must then fill the page with the keys after `next`.
  */
 export function keyPage(
   machine: ShardMachine,

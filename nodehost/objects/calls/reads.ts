@@ -159,9 +159,9 @@ export class Reads {
   }
 
   /**
-   * Returns a predicate for the objects of a type that a listing must skip: those that have expired, or that a newer
-   * version wrote. An object of a newer version is skipped only if no replica has the code of that version. If one has,
-   * the client gets the page from that replica instead.
+   * Returns a predicate for the objects of a type that a listing must skip: those that have expired and, only if `work`
+   * is "find", those that a newer version wrote. An object of a newer version is skipped only if no replica has the
+   * code of that version. If one has, the client gets the page from that replica instead.
    */
   leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
@@ -270,7 +270,7 @@ export class Reads {
     return this.#watch(call, options, () => this.#query("watch", query()));
   }
 
-  /** Watches the last key of a collection, so that `follow` learns of new rows. */
+  /** Watches the end of a collection (see `collectionTailOf`), so that `follow` learns of changes such as new rows. */
   #watchEnd(followed: FollowPageRequest, call: Call, options: ObjectWatchOptions): Values {
     const read = this.#perDefinition(followed.type, () => this.#parts.admission.admitReader(followed, call));
     const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");

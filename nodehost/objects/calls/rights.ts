@@ -65,8 +65,8 @@ export class ObjectAuthorizer {
   }
 
   /**
-   * Calls `authorize` without the state. Returns true if the caller is allowed regardless of the state, and false if
-   * the verdict depends on it. Throws like `demand` if the caller is refused.
+   * Calls `authorize` without the state, unless it is known to use the state. Returns true if the caller is allowed
+   * regardless of the state, and false if the verdict depends on it. Throws like `demand` if the caller is refused.
    */
   admits(definition: ObjectDefinition, question: AuthorizeArgs): boolean {
     if (definition.authorize === undefined) return true;
