@@ -95,7 +95,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
-/** Returns `env`. If `env` has only the default logger, whose output nobody reads, a fallback logger replaces it. */
+/** Returns `env` with a logger that somebody reads: the fallback logger, unless the application has passed its own. */
 function withReadLogger(env: Env): Env {
   return isDefaultLogger(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }

@@ -13,7 +13,7 @@ import { objectIdOf } from "../state/task-store.js";
 
 /**
  * The ordinary limit of HTTP calls in progress on a host. On top of it come two reserves of the same size, which are
- * only for objects and shards that have few open calls.
+ * only for objects that have few open calls. The second reserve also requires that the object's shard has few.
  */
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */

@@ -187,7 +187,7 @@ function bytesOf(request: IncomingMessage, onBytes: (bytes: number) => void): Pr
 }
 
 function textOf(body: Buffer, type: string): string {
-  // Fast path for an ASCII body, which needs no decoder. A decoder is slow to create.
+  // Fast path for the usual body, a JSON array in ASCII, which needs no decoder. A decoder is slow to create.
   const plain = body.toString("latin1");
   if (/^\[[ -~\n]*$/.test(plain)) return plain;
   const problem = encodingProblem(body);
