@@ -186,8 +186,8 @@ export class ObjectReplica {
   }
 
   /**
-   * Before a planned stop, withdraws this replica's announcement of the object type versions that its code has. See
-   * `RunnerElection.withdraw`.
+   * Before a planned stop, withdraws this replica's announcement of its object type versions, if it is the last replica
+   * with the old versions. See `RunnerElection.withdraw`.
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#parts.election.withdraw(effects);

@@ -39,8 +39,8 @@ export interface ObjectShardStats {
   readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
-   * One item for each effect that has failed permanently without a `failed` handler ("was given up"), and that is still
-   * in the shard's list of such effects (given-up.ts).
+   * One item for each effect in the shard's list of given-up effects (given-up.ts). An effect is given up if it fails
+   * permanently without a `failed` handler, or if an import replaces its object.
    */
   readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. A failing task is not due until its next retry. */
