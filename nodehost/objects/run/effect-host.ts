@@ -11,8 +11,8 @@ import type { EffectScopes } from "./effect-scope.js";
 import type { UnsentRequeues } from "./unsent-requeues.js";
 
 /**
- * One object may use this fraction of an effect's concurrency limit, so that its hanging effects do not block other
- * objects.
+ * One object may use this fraction of the host's limit for each effect (the lower of `eachMax` and `max`), so that its
+ * hanging effects do not block other objects.
  */
 const OBJECT_SHARE = 1 / 8;
 

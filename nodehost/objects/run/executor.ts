@@ -176,8 +176,8 @@ export class Executor {
   readonly #turns: ShardQueue;
   readonly #wait: QueueLoadShedder;
   /**
-   * The tasks of the current `runTasks` call that must wait because there is no capacity for the messages that they
-   * send, and the tasks queued behind them.
+   * The tasks of the current `runTasks` call that must wait for capacity, either for the messages that they send or for
+   * their writes on this host, and the tasks queued behind them.
    */
   #blocked = new Map<Task, Backpressure>();
   /**

@@ -159,7 +159,7 @@ export function textOf(thrown: unknown): string {
 /** Returns the text of an exception and the application's frames of its stack, both truncated. */
 export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
-  // Find the first frame of Drumline's own code. It and all later frames are dropped.
+  // Find the frame from which Drumline has called the application's code. It and all later frames are dropped.
   const own = frames.findIndex(
     (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
   );
