@@ -14,7 +14,7 @@ export interface ApplyLoopListener {
   readonly replicaId: ReplicaId;
   /** Some entries may have been applied. */
   onApplied(): void;
-  /** Called when an asynchronous update or snapshot has ended, so that more entries may be ready to apply. */
+  /** Called when an asynchronous update, prefetch or snapshot has ended. More entries may then be ready to apply. */
   onMoreToApply(): void;
   /** Called when a snapshot that has blocked the applying of entries since `fromMs` has ended. */
   onSnapshotWait(fromMs: TimeMs): void;

@@ -35,9 +35,9 @@ import { WriteBudget } from "./write-budget.js";
  */
 const HANDOVER_PAUSE = 5;
 /**
- * A follower drops incoming entries if its disk is full, or if it keeps far more than its share of a long log. It still
- * accepts the message that begins a leader's term, if the entries in it are at most this large. The reason is that
- * nothing can be committed or read without the first entry of the term.
+ * A follower drops incoming entries if the disk of its log has space only for terms and votes, or if it keeps far more
+ * than its share of a long log. It still accepts the message that begins a leader's term, if the entries in it are at
+ * most this large. The reason is that nothing can be committed or read without the first entry of the term.
  */
 const FIRST_ENTRY_BYTES_MAX = 4096;
 

@@ -28,9 +28,9 @@ export type ProposalDelayReason = "memory" | "backlog" | "stall";
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
- * Maximum size of the proposals that wait because the log is busy. It is larger than the usual limit of the queue:
- * while the log is busy, admission control keeps it short (common/log-window.ts), so the waiting proposals may use the
- * memory that the log does not need.
+ * Maximum size of the proposals that wait for the log (`backlog` or `stall`). It is larger than the usual limit of the
+ * queue: admission control then keeps the log short (common/log-window.ts), so the waiting proposals may use the memory
+ * that the log does not need.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 

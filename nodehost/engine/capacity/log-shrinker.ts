@@ -84,8 +84,8 @@ export class LogShrinker {
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
-    // `shrink` switches the log to a new, short segment file. Call it before taking the snapshots too, so that the log
-    // records of these snapshots go to a segment file that is kept.
+    // If the current segment file is too long, `shrink` switches the log to a new, short one. Call it before taking the
+    // snapshots too, so that the log records of these snapshots go to a segment file that is kept.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
       if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);

@@ -40,13 +40,14 @@ const PERIOD_MS = 1_000;
  */
 const FLUSHES_MAX = 3.5;
 /**
- * A delay indicates a queue only from this multiple of the base delay, the latency without a queue. Twice the base
- * delay is normal, because an entry waits for the flush in progress and for its own flush.
+ * A delay normally indicates a queue only from this multiple of the base delay, the latency without a queue
+ * (`#hasQueue` has the exceptions). Twice the base delay is normal, because an entry waits for the flush in progress
+ * and for its own flush.
  */
 const QUEUE_FACTOR = 4;
 /**
- * The log may always contain as many commands as it processes in this multiple of the base delay, the latency without a
- * queue. With fewer, the bottleneck would be idle while entries and answers are in transit.
+ * The desired length of the log is at least as many commands as it processes in this multiple of the base delay, the
+ * latency without a queue. With fewer, the bottleneck would be idle while entries and answers are in transit.
  */
 const PIPELINE_FACTOR = 2.5;
 /**
@@ -55,8 +56,8 @@ const PIPELINE_FACTOR = 2.5;
  */
 const BATCHING_FACTOR = 40;
 /**
- * A command is admitted only if it should get through the log within this fraction of its caller's remaining time. The
- * remainder is a margin for errors in the estimate.
+ * When the log has a queue, the limit for a command is at most what the log should process within this fraction of the
+ * caller's remaining time. The remainder is a margin for errors in the estimate.
  */
 const SAFE_SHARE = 0.9;
 /**

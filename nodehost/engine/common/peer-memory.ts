@@ -27,8 +27,8 @@ export interface PeerRecordStore {
    */
   setOrigin(shardId: ShardId, replicaId: ReplicaId, dataSetId: DataSetId, lineage: number): Promise<void>;
   /**
-   * True if a replica of this host was started as new, and may not take part in Raft until the other members confirm
-   * that it never ran before (identity-check.ts).
+   * True if a replica of this host was started as new, and may not take part in Raft until enough other members
+   * confirm that they never knew it (identity-check.ts).
    */
   isUnproven(shardId: ShardId, replicaId: ReplicaId): boolean;
   /** Resolves when the change is durable. */

@@ -175,10 +175,10 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;
-  // Do not merge if only `earlier` resets the log. A snapshot with `reset` makes the log begin again after that
-  // snapshot, before the record's entries are appended. A merged record has only one snapshot, the later one, so the
-  // reset would apply to the later snapshot. It would then cut off those entries of `earlier` that the later snapshot
-  // covers.
+  // Do not merge if both have a snapshot and only `earlier` resets the log. A snapshot with `reset` makes the log begin
+  // again after that snapshot, before the record's entries are appended. A merged record has only one snapshot, the
+  // later one, so the reset would apply to the later snapshot. It would then cut off those entries of `earlier` that
+  // the later snapshot covers.
   if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
   const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
   // `next` overwrites entries that the earlier snapshot covers. Raft never does this, because a snapshot contains only
