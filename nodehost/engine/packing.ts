@@ -16,7 +16,7 @@ export class ReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
    * The engine's count of processed replicas (`steps`) at the last scan, if that scan found all replicas in their
-   * compact form. While the count is unchanged, no replica can have left that form, so scans are skipped.
+   * compact form. While the count is unchanged, the host counts as idle, so scans are skipped.
    */
   #doneAtSteps: number | undefined;
 

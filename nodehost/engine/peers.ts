@@ -48,7 +48,10 @@ export class Peers {
     this.probes = new HostProbes(ports);
   }
 
-  /** Starts the identity check of a replica that is about to run. `isFirst` is true if this host had no data of it. */
+  /**
+   * Starts the identity check of a replica that is already in `replicas` and is about to run. `isFirst` is true if this
+   * host had no data of it.
+   */
   started(replica: Replica, found: RecoveredReplica, isFirst: boolean): void {
     const { shardId, replicaId, raft } = replica;
     this.#peerDataDirs.started(shardId);
