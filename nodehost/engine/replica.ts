@@ -246,7 +246,7 @@ export class Replica
     return this.#ports.capacity.answerOf(this).handover !== "never";
   }
 
-  /** Which writes the replica refuses for lack of disk or memory, and why. Undefined if it accepts all writes. */
+  /** Which writes the replica refuses for lack of disk, log space or memory, and why. Undefined if it accepts all. */
   get refusal(): WriteRefusal | undefined {
     return this.working ? this.#ports.capacity.refusalOf(this) : undefined;
   }
@@ -321,7 +321,10 @@ export class Replica
     this.ready();
   }
 
-  /** The error for callers that can try another replica, while this replica's state machine is stalled or damaged. */
+  /**
+   * The error for callers that can try another replica, while this replica's state machine is stalled, or is damaged
+   * and leaves the calls to the other replicas (`yields`).
+   */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
   }
