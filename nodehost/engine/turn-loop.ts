@@ -1,7 +1,7 @@
 /**
  * Schedules turns, the engine's batched passes over its replicas (turn.ts). A turn includes the replicas that have new
- * input, have an expired deadline, or were woken because another host may have failed. Without any such replica the
- * host runs no turn.
+ * input, have an expired deadline, or were woken because another host may have failed. Without any such replica, a
+ * turn runs only to flush heartbeats or to evaluate liveness messages from other hosts.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";

@@ -104,7 +104,7 @@ export class RequestState {
   awaitsTransfer = false;
   /** @internal If not 0, the proposal is appended only while this replica is the leader of this term. */
   leaderTerm: Term = 0;
-  /** @internal The proposal, kept while the request is pending if it may have to be submitted again to a new leader. */
+  /** @internal The proposal, kept while the request is pending if it may have to be submitted again. */
   resubmittable: QueuedProposal | undefined;
   /** @internal True if the caller has made sure that the command adds no data. See `ProposalOptions`. */
   onlyDeletes = false;

@@ -50,7 +50,7 @@ export class Snapshotter {
   /**
    * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). How far such a reader may
    * lag is a number of entries. So once this is set, snapshots and compaction go by entries alone, and ignore the log's
-   * size in bytes.
+   * size in bytes. The exception is `relieve`, which still compacts the log when the host needs the space.
    */
   hasLogReader = false;
   /** Index of the last snapshot from a leader that was refused because the disk had no space for it. */
@@ -228,7 +228,10 @@ export class Snapshotter {
     this.#request({}, true).catch((error: unknown) => this.#warn(error, "replacing a damaged snapshot failed"));
   }
 
-  /** Stops retaining log entries for the receivers of snapshots. Called when the log is about to refuse writes. */
+  /**
+   * Stops retaining log entries for the receivers of snapshots. Called when the log is about to refuse writes, or when
+   * the host needs the disk space.
+   */
   unpin(why: string): void {
     this.#outbox?.pins.clear(why);
   }
