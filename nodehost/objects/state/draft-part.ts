@@ -14,8 +14,8 @@ import {
 } from "../../../shared/objects/value-kinds.js";
 
 /**
- * An error about a misuse of the object API, or about a limit that a call has hit. Drumline wrote its message, not the
- * application, so the message may be shown to the caller.
+ * An error of a call, for example a misuse of the object API, an exceeded limit, or a feature level that is too low.
+ * Drumline wrote its message, not the application, so the message may be shown to the caller.
  */
 export class Mistake extends TypeError {}
 

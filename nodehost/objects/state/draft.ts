@@ -92,7 +92,7 @@ export class Draft implements DraftNodeOwner {
     return this.#root.proxy;
   }
 
-  /** Ends the command's access. Later changes throw a TypeError. */
+  /** Ends the command's write access. Later changes throw a TypeError. */
   close(): void {
     this.#closed ??= "the command has ended, so it cannot change the state";
   }
@@ -163,7 +163,10 @@ export class Draft implements DraftNodeOwner {
     this.#fresh.add(value);
   }
 
-  /** Returns the current content of a proxy or copy. Its nested parts may again be proxies or originals. */
+  /**
+   * Returns the current content of an object, with the command's changes. `value` may be a proxy or an original, and so
+   * may the nested parts of the result.
+   */
   contentOf(value: object): object {
     const part = value === this.#root.proxy ? this.#root : this.#parts?.get(value);
     return part?.content ?? this.#copies?.get(value)?.value ?? value;

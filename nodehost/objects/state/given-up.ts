@@ -158,8 +158,8 @@ export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Arra
 }
 
 /**
- * Builds the log entry for an import's outcomes. The outcomes replace existing objects, whose effects are given up with
- * `failure`: they never run again.
+ * Builds the log entry for an import's outcomes. If an outcome replaces an existing object, that object's effects are
+ * given up with `failure`: they never run again.
  */
 export function replaceEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
   return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();

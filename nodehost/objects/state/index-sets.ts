@@ -165,8 +165,8 @@ export class IndexSets {
   }
 
   /**
-   * Applies one page of an index build. It skips an object that has changed since the page was read, because that
-   * change has already indexed it.
+   * Applies one page of an index build, or of a retry for objects that were left out. It skips an object that has
+   * changed since the page was read, because that change has already indexed it.
    */
   fill({ type, starts, step, objects }: IndexPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];
@@ -216,7 +216,10 @@ export function isDeclared(declaration: IndexDeclaration, set: IndexSet | undefi
   return indexes.length === declaration.names.length && indexes.every((one, at) => isSameIndex(declaration, at, one));
 }
 
-/** True if the stored index has the same name and version as the declared index at position `at`. */
+/**
+ * True if the stored index has the same name and version as the declared index at position `at`. An explicit index
+ * version never matches a version that comes from the object type (`isPlain`), even if the numbers are equal.
+ */
 export function isSameIndex({ version, names, versions }: IndexDeclaration, at: number, index: StoredIndex): boolean {
   const own = versions?.[at] ?? 0;
   return index.name === names[at] && index.isPlain === (own === 0) && index.version === (own || version);
