@@ -57,7 +57,7 @@ export class KeyGaps {
     if (run !== undefined) this.#add(run);
   }
 
-  /** Removes a key from its gap. Must be called when the key is no longer hidden. */
+  /** Removes a key that is no longer hidden from its gap, so that scans find the key in the source again. */
   reveal(key: string): void {
     const gap = this.#around(key);
     if (gap === undefined) return;

@@ -126,7 +126,7 @@ class Slot<Value> extends CachedSlot {
   hasChanged = false;
   value: Value;
   /**
-   * The value's encoding, or undefined if the current value has not been encoded yet. "" if the encoding is in the
+   * The value's encoding, or undefined if no encoding of the current value is stored. "" if the encoding is in the
    * pages.
    */
   body: string | undefined = undefined;

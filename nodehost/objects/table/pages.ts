@@ -13,7 +13,7 @@
 import { type KeyRange, SortedKeys } from "../../../shared/sorted-keys.js";
 
 /**
- * The target size of a page. It is small, because each change leaves the old page as garbage in V8's old generation.
+ * The maximum size of a page. It is small, because each change leaves the old page as garbage in V8's old generation.
  */
 const PAGE_BYTES = 1_024;
 const ENTRY_BYTES_MAX = PAGE_BYTES / 2;

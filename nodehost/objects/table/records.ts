@@ -142,7 +142,7 @@ export class Records {
     this.#prefetcher = new Prefetcher(lmdb.db);
   }
 
-  /** True if the file is probably not in the page cache, so that a prefetch is worth its cost. */
+  /** True while so many of the host's LMDB reads wait for the disk that a prefetch is worth its cost. */
   get isCold(): boolean {
     return this.#lmdb.isCold?.() ?? true;
   }
