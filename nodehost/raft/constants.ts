@@ -13,7 +13,7 @@ export const WAITING_MESSAGES_MAX = 1024;
 export const READ_ROUNDS_MAX = 64;
 /** Maximum number of ReadIndex requests that a leader keeps open, and that a follower remembers having forwarded. */
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
-/** Maximum size of `noticesSentMs`, the map that rate-limits the notices sent to removed replicas. */
+/** Maximum size of `noticesSentMs`, the map that rate-limits RemovedNotice and Superseded messages. */
 export const NOTICES_MAX = 1024;
 /**
  * Heartbeat interval, in election timeouts, of a leader that has lost contact with its quorum but does not step down. A

@@ -10,8 +10,9 @@ interface Sealing {
 }
 
 /**
- * A cache of the metadata version of each block, which has the entries without their data and is what witnesses
- * receive. That version is created only once for all witnesses and retries, and is kept while the block is in memory.
+ * A cache of the metadata version of each block, which is what witnesses receive. In that version, only membership
+ * changes keep their data. It is created only once for all witnesses and retries, and is kept while the block is in
+ * memory.
  */
 export class MetadataBlocks {
   /** Created lazily, because most shards have no witness. */

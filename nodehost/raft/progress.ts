@@ -56,7 +56,7 @@ class Inflight {
 /** The leader's record of the replication to one peer. */
 export class Progress {
   readonly id: ReplicaId;
-  /** True for a witness, which gets entries without their data. The value never changes for a member. */
+  /** True for a witness, which gets entries without their application data. The value never changes for a member. */
   readonly witness: boolean;
   readonly inflight = new Inflight();
   match: Index = 0;
@@ -97,8 +97,8 @@ export class Progress {
   memoryBytes = 0;
   memoryReportedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * Time, on the leader's clock, at which the read lease granted by this peer expires. The peer does not vote before
-   * this time.
+   * Time, on the leader's clock, at which the read lease granted by this peer expires. The peer has promised not to
+   * vote before this time, except for the target of a leadership transfer.
    */
   leaseUntilMs: TimeMs = Number.NEGATIVE_INFINITY;
   snapshotIndex: Index = 0;

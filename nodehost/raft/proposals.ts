@@ -83,9 +83,10 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
 }
 
 /**
- * Handles a forwarded proposal that arrives after the term in which this replica was leader. A proposal that this
- * replica has not seen before was not appended and never will be. So it is refused, and the client can retry
- * immediately. If the same proposal already arrived during that term, its outcome is unknown, and it is not answered.
+ * Handles a proposal that was forwarded in a term in which this replica was leader, but arrives after this replica has
+ * stepped down. A proposal that this replica has not seen before was not appended and never will be. So it is refused,
+ * and the client can retry immediately. If the same proposal already arrived during that term, its outcome is unknown,
+ * and it is not answered.
  */
 export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");

@@ -45,7 +45,7 @@ import type {
 export class Raft implements RaftCore {
   /**
    * The state, either complete or packed into a compact form while the shard is quiesced (row.ts). Methods that handle
-   * input use `#s`, which unpacks it. Getters read this field directly, so that the state stays packed.
+   * input use `#state()`, which unpacks it. Getters read this field directly, so that the state stays packed.
    */
   #kept: RaftState | PackedRaftState;
 
