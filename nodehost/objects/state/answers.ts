@@ -270,7 +270,7 @@ export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): An
  */
 export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
   // Short inputs are checksummed in JavaScript, because joining the strings and calling zlib would cost more than the
-  // checksum itself. zlib gives the same result, and handles the other inputs.
+  // checksum itself. zlib gives the same result, and handles long arguments and names that are not ASCII.
   const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
   return (args.length <= SHORT_CRC_BYTES ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }

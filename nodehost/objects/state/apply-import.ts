@@ -36,8 +36,8 @@ export interface ImportRule {
    */
   readonly keepsWork?: boolean;
   /**
-   * If set, the object's timers, alarm and expiry are suspended until a release entry is applied. The value is the
-   * number of pages of timers that the import has still to send.
+   * If set, the timers, alarm and expiry that the outcome sets are suspended until a release entry is applied. The
+   * value is the number of pages of timers that the import has still to send.
    */
   readonly missingPages?: number | undefined;
   /**
@@ -181,10 +181,10 @@ function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number,
 }
 
 /**
- * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. It stops after
- * about `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry. Normally all tasks of an object
- * are released in one step, so that they run in time order. Only an object with very many timers needs several entries,
- * which release the earliest timers first.
+ * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. It begins no
+ * further object once it has released `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry.
+ * Normally all tasks of an object are released in one step, so that they run in time order. Only an object with very
+ * many timers needs several entries, which release the earliest timers first.
  */
 export function applyRelease(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;
