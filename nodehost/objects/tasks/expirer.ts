@@ -132,8 +132,9 @@ export class Expirer {
    * True if the task must be set aside because a newer version has written its object. This applies to the object's due
    * expiry, and to the timers that are due after that expiry.
    *
-   * The object's other tasks are marked as waiting for that version instead. That mark would overwrite the due times of
-   * the expiry and the later timers, and these times decide whether they run when the newer version is deployed again.
+   * The object's other tasks, except effects, are marked as waiting for that version instead. That mark would overwrite
+   * the due times of the expiry and the later timers, and these times decide whether they run when the newer version is
+   * deployed again.
    */
   isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;

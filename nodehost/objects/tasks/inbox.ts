@@ -24,9 +24,9 @@ import { isMessage } from "../state/task-store.js";
 const CLOSED_CACHE_MS = 500;
 /**
  * The shard refuses all deliveries once its backlog exceeds this multiple of its budget for failed messages. The
- * backlog consists of the messages that have failed, and those whose command waits for capacity to send. This backstop
- * is needed because senders learn late that an object accepts no more messages, and senders of version 0.2 never learn
- * it.
+ * backlog consists of the messages that have failed, and those that wait because their object has no capacity to send
+ * or has expired. This backstop is needed because senders learn late that an object accepts no more messages, and
+ * senders of version 0.2 never learn it.
  */
 const BACKLOG_FACTOR = 3;
 

@@ -1,7 +1,7 @@
 /**
  * Forwards the claims and reports of effect attempts that began before a split to the shards that now own their
- * effects. A replica logs a claim before it runs an attempt, and a report when the attempt has ended. The attempts
- * continue on the parent's replica, so a split neither repeats nor loses one.
+ * effects. A forwarded claim is the heartbeat of a running attempt, and a report says how an attempt has ended. The
+ * attempts continue on the parent's replica, so a split neither repeats nor loses one.
  *
  * A task id of the parent exists in at most one of its descendants, which assign only higher ids to their own tasks. So
  * every child receives the whole batch, and applies its own part.
@@ -20,8 +20,8 @@ import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from ".
 
 /**
  * Sends a batch of effect attempts from a replica of a split shard to both children. The batch has claims, which the
- * replica logs before it runs an attempt, and reports of how attempts ended. Rejects if a child does not answer, but
- * only after the call to the other child has settled.
+ * replica repeats as heartbeats of its running attempts, and reports of how attempts ended. Rejects if a child does not
+ * answer, but only after the call to the other child has settled.
  */
 export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
   const entry = effectsEntry({

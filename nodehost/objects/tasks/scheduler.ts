@@ -236,9 +236,9 @@ export class Scheduler {
   }
 
   /**
-   * True if the task must not run now. That is the case if an import has suspended the task, if it waits for a newer
-   * version of its object type, or if its object has expired. It is also the case if the object's tasks are waiting for
-   * the capacity to send messages.
+   * True if the task must not run now. That is the case if an import has suspended the task, if `Expirer.isSuspended`
+   * applies to it, or if its object has expired. It is also the case if the object's tasks are waiting for the capacity
+   * to send messages.
    */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
@@ -246,8 +246,8 @@ export class Scheduler {
     // Drop an alarm that an import has suspended. When the import releases the alarm, a new task is created for it.
     if (machine.data.imports.held(task)?.alarmId === task.id) return true;
     const stored = hasDueTimers(machine, now) ? machine.find(task.type, task.key) : undefined;
-    // Drop a task that waits for a newer version of its object type. It is not lost, because the queues are rebuilt
-    // when another version runs.
+    // If a newer version has written the object, drop its due expiry and the timers that are due after that expiry.
+    // They are not lost, because the queues are rebuilt when another version runs.
     if (expirer.isSuspended(task, stored, now)) return true;
     if (!expirer.has(task) && !expirer.hasExpired(stored, now)) return waiting.joins(task);
     if (conditionBlocks("expired", activityOfTask(task))) {

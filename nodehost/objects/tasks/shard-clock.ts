@@ -56,9 +56,9 @@ export class ShardClock {
   }
 
   /**
-   * Returns the time for work whose outcome is committed: commands, tasks and effects. That time is committed with the
-   * outcome, so the next runner continues from it. Queries must not use it: they commit nothing, so the next runner's
-   * time may be behind the time that they saw.
+   * Returns the time for work whose outcome is committed: commands, tasks and effects. A command commits that time with
+   * its outcome, so the next runner continues from it. Queries must not use it: they commit nothing, so the next
+   * runner's time may be behind the time that they saw.
    */
   now(): number {
     const { env, machine } = this.#replica;
