@@ -4,8 +4,8 @@
  * freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So a shard is
  * as full, relative to its budget, as its host is. A full shard refuses its largest users first.
  *
- * Invariant: these budgets affect only whether new work is accepted: commands, messages and effects. Applying an entry
- * never depends on them, because replicas have different heaps.
+ * Invariant: these budgets affect only the runner's decisions, such as whether to accept new commands, messages and
+ * effects. Applying an entry never depends on them, because replicas have different heaps.
  */
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
@@ -168,8 +168,8 @@ export class HeapBudgets {
       propose: (bytes: number) => {
         budgets.proposedBytes += bytes;
         this.#proposedBytes += bytes;
-        // Negative `bytes` mean that these effects have moved from the proposal into the state machine. The cached sum
-        // does not include them yet, so add them to it.
+        // Negative `bytes` mean that the proposal has settled. If it was applied, its effects are now in the state
+        // machine. The cached sum does not include them yet, so add them to it.
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };

@@ -85,8 +85,8 @@ export interface RunResult {
   startedBytes: number;
   taskChanges: TaskChange[] | undefined;
   /**
-   * True if the run has set a timer, started an effect or sent an ask (a message that expects a reply). In each case, a
-   * task will later come back to the object.
+   * True if the run has set a timer or an expiry, started an effect or sent an ask (a message that expects a reply). In
+   * each case, a task will later come back to the object.
    */
   isAwaited: boolean;
 }

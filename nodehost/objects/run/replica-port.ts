@@ -64,8 +64,8 @@ export interface ReplicaPort {
   /** Throws an OpError if the state machine cannot be read, for example while it restores a snapshot. */
   checkReadable(): void;
   /**
-   * Returns the leader and term, or undefined if no leader is known. Throws an OpError if the replica has stopped or
-   * failed.
+   * Returns the leader and term, or undefined if no leader is known. Throws an OpError if the replica is not running,
+   * for example because it has stopped, failed or been removed.
    */
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
   /** True if the given replica was removed from the shard's membership, and so never runs again. */
@@ -127,7 +127,10 @@ export function splitError(shardId: ShardId): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", what, { fields: { reason: "wasSplit" } });
 }
 
-/** Returns the state machine's result for a proposal, or an error if the entry was not applied. */
+/**
+ * Returns the state machine's result for a proposal, or the error that says why there is none. If the error's outcome
+ * is "unknown", the entry may still have been applied.
+ */
 export function appliedResultOrError({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
   if (result?.value === FROZEN_SHARD_RESULT.value) return frozenError();

@@ -105,8 +105,8 @@ export class CollectionWarnings {
 
 /**
  * False if a bound of `list` seems to have the wrong type. There are three cases: the bound is a string and the
- * collection has only number keys; the bound is a number and it has only string keys; or the bound is a string of
- * digits and the listed keys include numbers.
+ * collection has only number keys; the bound is a number and it has only string keys; or `after` or `before`
+ * (`isBound`) is a string of digits and the listed keys include numbers.
  */
 function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
   const { size, last } = rows.head(name);
