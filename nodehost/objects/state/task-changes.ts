@@ -49,8 +49,8 @@ export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
   /**
-   * The id of the replica that gave up the attempt for a planned stop. The attempt does not count, and the next one is
-   * due immediately.
+   * The id of the replica whose attempt was interrupted by a planned stop. The attempt does not count, and the next one
+   * is due immediately.
    */
   readonly requeuedBy?: number | undefined;
   /** Set if the effect has failed permanently, and has no `failed` handler. */

@@ -347,7 +347,7 @@ export function isMessage(task: Task): task is Envelope & Progress {
   return task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply;
 }
 
-/** True for a task that is deleted when its object is removed or replaced. */
+/** True for a task that belongs to one incarnation of its object (stored-object.ts), and is deleted when that ends. */
 function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: number }>, { asker: unknown }> {
   return task.kind !== TaskKind.Message && task.kind !== TaskKind.Alarm && task.kind !== TaskKind.Ask;
 }

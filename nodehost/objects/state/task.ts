@@ -248,8 +248,8 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
     case TaskKind.Result:
       return { kind, type, key, name, args, provenance, incarnation, label, completion: readCompletion(r) };
     case TaskKind.Effect: {
-      // `uncounted` is optional. An effect is stored only in snapshots, where these fields are the last ones of their
-      // frame. So `isAtEnd` tells whether `uncounted` is present.
+      // `uncounted` is optional. An effect is never sent as a message, so these fields are always the last ones of a
+      // snapshot frame, and `isAtEnd` tells whether `uncounted` is present.
       const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
       return { kind, type, key, name, args, provenance, incarnation, label, attempts, runner, uncounted };
     }

@@ -65,7 +65,7 @@ export class TimerRows {
 
   /**
    * True if a timer is due. It reads the table only if two things hold: the cached earliest time has passed, and that
-   * time may be stale because the earliest timer was removed.
+   * time may be inexact, for example because the earliest timer was removed.
    */
   hasDue(now: number): boolean {
     return this.#earliestMs <= now && this.firstDueMs <= now;
