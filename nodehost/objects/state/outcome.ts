@@ -295,8 +295,9 @@ export interface AnswerBinding {
   readonly caller: string;
   readonly fingerprint: number;
   /**
-   * True for a call with an idempotency key. An answer is normally kept until its client confirms it. The client of
-   * such a call never confirms the answer, which is therefore kept for minutes.
+   * True for a call that is treated as having an idempotency key, judging by its deadline (`KEYED_MS` in answers.ts).
+   * An answer is normally kept until its client confirms it. The client of such a call never confirms the answer, which
+   * is therefore kept for minutes.
    */
   readonly isKeyed: boolean;
 }

@@ -15,8 +15,8 @@
  *   counters "ids" → the last number given out
  *
  * Invariants:
- * - The number of a collection, or of a type's indexes, is never used again. So rows that wait to be removed are
- *   invisible.
+ * - The number of a collection, of an index or a type's indexes, or of an object's incarnation is never used again. So
+ *   rows that wait to be removed are invisible.
  * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
  *   theirs from the index build (the "fill").
  * - At level 3, an outcome that names other indexes restarts the build of all indexes of its type. An outcome of an

@@ -93,11 +93,14 @@ export type InMemoryState = Omit<SnapshotStateView, "objects" | "rows">;
 
 /** The options of an object shard's state machine. */
 export interface MachineOptions {
-  /** The cache of decoded objects, which the state machines of an app share. Default: a small, unshared cache. */
+  /** The cache of decoded objects, which the state machines of an app share. Default: an unshared cache. */
   readonly cache?: SlotCache;
 }
 
-/** Writes a snapshot in pieces. The host's sink yields to the event loop at each write, so that other work can run. */
+/**
+ * Writes a snapshot in pieces. At each write, the host's sink yields to the event loop if the current time slice is
+ * used up, so that other work can run.
+ */
 export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
   const w = new ValueWriter();
   const flush = async (): Promise<void> => {
@@ -189,7 +192,10 @@ type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 /** One callback for each kind of snapshot frame, which reads a frame of that kind. */
 export type SnapshotReaders = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
-/** Reads the snapshot frame from `start` to `end` in `bytes`. It must check that it consumes exactly that range. */
+/**
+ * Reads the content of a snapshot frame, which it receives as in `FrameListener.onFrame`. It must check that it
+ * consumes exactly the range from `start` to `end`.
+ */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
 /**
