@@ -36,8 +36,8 @@ export class Damage {
   }
 
   /**
-   * Returns the error for a caller whose read has found damaged data. That is the original `error` if no other voter is
-   * healthy, and otherwise a refusal, which sends the caller to another replica.
+   * Returns the error for a caller whose read has found damaged data. That is the original `error` once the verdict
+   * is that no other voter is healthy. Otherwise it is a refusal, which sends the caller to another replica.
    */
   errorFor(error: OpError): OpError {
     return this.verdict === "servesOn" ? error : this.refusal();

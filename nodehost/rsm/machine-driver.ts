@@ -77,7 +77,10 @@ export class SavedFiles implements SnapshotFiles {
 export class StateMachineTestDriver {
   readonly machine: StateMachineWithKind;
   readonly found: string[] = [];
-  /** The places where `update` read the current time through `Date`. That is harmless if the time is only logged. */
+  /**
+   * The places where `update` read the current time with `new Date()` or `Date()`. That is harmless if the time is only
+   * logged. Calls of `Date.now` are reported in `found` instead.
+   */
   readonly dateReads = new Set<string>();
   /** True if `update` has thrown or returned an invalid result, so that a host would have stopped the replica. */
   hasFailed = false;
@@ -98,8 +101,8 @@ export class StateMachineTestDriver {
   }
 
   /**
-   * During later updates, replaces `Date` with a class that records its uses in `dateReads` and is `aheadMs` ahead of
-   * the real time.
+   * During later updates, replaces `Date` with a class that is `aheadMs` ahead of the real time. The class records in
+   * `dateReads` where `new Date()` or `Date()` reads the current time.
    */
   watchDates(aheadMs: number): void {
     this.#clockAheadMs = aheadMs;

@@ -85,9 +85,9 @@ function alreadyText(replicaId: ReplicaId, role: Role): string {
 }
 
 /**
- * Checks a change that has the `bootstrap` flag. Such a change adds an initial member, or a future voter that the
- * leader has checked and that joins as a non-voting member first (raft/reconfig.ts). It is refused only if it removes
- * members or reuses a removed id.
+ * Checks a change that has the `bootstrap` flag. Such a change adds an initial member, or a future voter that joins as
+ * a non-voting member first. A future voter was checked by the leader (raft/reconfig.ts), or added by the offline tool
+ * in tools/reconfigure.ts. The change is refused only if it removes members or reuses a removed id.
  */
 function bootstrapRefusal(m: Membership, change: ConfigChange): string | undefined {
   if (change.kind === "remove" || change.kind === "shrink") return "a bootstrap entry cannot remove members";
