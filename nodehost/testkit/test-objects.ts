@@ -447,7 +447,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   async #operate(call: ObjectCall): Promise<ObjectAnswer> {
     await this.#ready();
-    // `retry` sends the admin operation `amend`, which makes failing tasks run again. Wait for those tasks.
+    // If the admin operation `amend` comes from `retry`, it makes failing tasks run again. Wait for those tasks.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
     return runOnHost(host, call) ?? (await this.#replica.calls.call(call, {}));

@@ -95,8 +95,8 @@ export interface FrameSink {
 }
 
 /**
- * A buffer in which a frame that arrived in several chunks is joined. All readers of one transport share it, and use it
- * for one frame at a time.
+ * A buffer in which a frame that arrived in several chunks is joined. The readers of one transport's message
+ * connections share it, and use it for one frame at a time.
  */
 export class JoinBuffer {
   #bytes: Uint8Array | undefined;

@@ -100,7 +100,7 @@ export function sampleMessages(): WireMessage[] {
   ];
 }
 
-/** Returns one sample of each kind of `HostPulse`, a message between hosts about their quiescent shards. */
+/** Returns one sample of each kind of `HostPulse` (a message between hosts) that concerns quiescent shards. */
 export function samplePulses(): HostPulse[] {
   const sums = Uint32Array.from({ length: 2 * PULSE_GROUPS }, (_, i) => i * 0x01000193);
   const row = { shardId: 5, term: 3, leaderId: 1, memberId: 2 };
