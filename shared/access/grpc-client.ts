@@ -82,7 +82,7 @@ export class GrpcClient extends Client {
   #movedBytes = 0;
   #isDestroyed = false;
 
-  /** The client does not connect until its first call. */
+  /** The client does not connect until its first call, or until its channel is asked to connect. */
   constructor(address: string, access: Access) {
     const { credentials, options: own, identity } = access.channel(address);
     const interceptors = identity === undefined ? [] : [reopenAfterRenewal(identity)];

@@ -66,14 +66,14 @@ export interface GuardOptions {
 export const CALLER_KEY = "drumline-caller";
 /**
  * Metadata key with the role of the caller. The server sets none for hosts and masters, because they may make all
- * calls. A host that forwards a call passes on the role of the original caller.
+ * calls. A host that forwards a call or watch of an object passes on the role of the original caller.
  */
 const ROLE_KEY = "drumline-role";
 
 /**
  * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. A handler uses it if certain arguments need
- * a higher role than the method itself. It works only on the server that the caller is connected to, because a master
- * that forwards a call does not pass on the caller's role.
+ * a higher role than the method itself. On a master, it works only if the caller is connected to that master, because a
+ * master that forwards a call does not pass on the caller's role.
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);

@@ -374,7 +374,7 @@ class NatsLink implements BusLink {
   }
 
   /**
-   * Calls `done` in a later iteration of the event loop, so that errors that the server sent before the pong are
+   * Calls `done` only after all pending microtasks have run, so that errors that the server sent before the pong are
    * handled first. The NATS client delivers errors through an async iterator, so an error may arrive a few microtasks
    * after the pong that completes the flush.
    */
