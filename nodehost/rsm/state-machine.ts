@@ -144,7 +144,7 @@ export interface ConcurrentStateMachine {
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal, files: readonly SnapshotFileInfo[]): Promise<void>;
   /**
    * The number of snapshot bytes that the state machine restores in about a millisecond. It gets the snapshot in pieces
-   * of this size. Default: it gets whole blocks.
+   * of at most this size. Default: it gets whole blocks.
    * @internal
    */
   readonly pieceBytes?: number;
@@ -232,7 +232,7 @@ export interface PartialUpdate {
   readonly replaces: unknown;
   /**
    * Applies at least the first entry, and returns one result per applied entry. The host passes the rest again.
-   * `isOverBudget` returns true once the replica has used up its time budget for applying entries.
+   * `isOverBudget` returns true once the replica has used up its time for applying entries in this engine turn.
    */
   readonly apply: (
     entries: readonly SmEntry[],

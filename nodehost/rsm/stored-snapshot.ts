@@ -23,8 +23,8 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
 /**
- * Size of each read when a snapshot is restored. Each read takes an event loop iteration, so on a busy host small reads
- * would keep a restore from using the CPU time that it is granted.
+ * Size of each read when the payload of a snapshot larger than this is loaded. Each read takes an event loop iteration,
+ * so on a busy host small reads would keep a restore from using the CPU time that it is granted.
  */
 const LOAD_BYTES = 1024 * 1024;
 

@@ -307,7 +307,8 @@ class Check {
       throw new Error(`app "${name}" has kind ${kind}, expected one of ${STATE_MACHINE_KINDS.join(", ")}`);
     const made = await createAppStateMachine(this.#app, { shardId: 1, replicaId }, place);
     const warning = checkStateMachineMethods(made);
-    // Only `close` is required here. Any other missing method is reported by the check that calls it.
+    // The call above throws if `open` or all methods are missing, and the next line requires `close`. Any other missing
+    // method is reported by the check that calls it.
     if (typeof made.machine.close !== "function") throw new Error(`a machine of kind "${kind}" needs close`);
     if (warning !== undefined && !this.#hasWarned) process.emitWarning(`app "${name}": ${warning}`, "DrumlineWarning");
     this.#hasWarned = true;
