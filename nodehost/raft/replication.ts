@@ -108,7 +108,7 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 /**
  * Sends a Replicate with `blocks`.
  *
- * Some empty messages (`emptyDue`) are sent to make the member repeat a lost acknowledgement. But a member does not
+ * Some empty messages (`emptyDue`) ask for an acknowledgement, for example because one was lost. But a member does not
  * answer a message that only advances its commit index. So such an empty message must not carry a higher commit index
  * than the preceding heartbeat, which has `min(peer.match, commit)`.
  */

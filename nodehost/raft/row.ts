@@ -69,7 +69,7 @@ export interface PackedRaftState extends Readonly<Copied> {
   readonly leaseAsked: LazyMap<number, TimeMs> | undefined;
 }
 
-/** True if the core is quiesced, and has no output, writes or requests left to finish. */
+/** True if the core is quiesced, and has nothing left to finish, such as output, writes, reads or promotions. */
 export function canPack(s: RaftState): boolean {
   const { log, out } = s;
   if (!s.quiesced || hasOutput(s) || log.applied !== log.last || log.writesInFlight > 0) return false;

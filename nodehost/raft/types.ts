@@ -20,7 +20,7 @@ export interface PromotionPolicy {
   readonly maxLagEntries: number;
   /**
    * Number of consecutive good catch-up rounds after which the member is promoted. A round is good if the member
-   * finishes it within an election timeout, and then lags by at most `maxLagEntries`.
+   * finishes it within an election timeout, then lags by at most `maxLagEntries`, and is not restoring a snapshot.
    */
   readonly rounds: number;
   /** The leader abandons the promotion after this time. */
@@ -256,8 +256,8 @@ export interface Output {
   /** Results of promotions, each reported once. */
   readonly promotions: readonly PromotionResult[];
   /**
-   * This replica was removed from the membership, or was superseded when the shard was recovered from a lost quorum.
-   * The caller must stop the replica.
+   * This replica was removed from the membership, or its membership was superseded by a forced one, for example by a
+   * recovery from a lost quorum or by the import of a snapshot. The caller must stop the replica.
    */
   readonly removed: "removed" | "superseded" | undefined;
 }
@@ -266,7 +266,7 @@ export interface Output {
  * The liveness of another member's host:
  * - `watching`: it has responded during the last election timeout, and monitors this host for the quiesced shards.
  * - `heard`: it has responded during that time, but does not monitor this host.
- * - `silent`: it has not responded during that time.
+ * - `silent`: it has not responded during that time, or the member's host is not known.
  */
 export type MemberHostLiveness = "watching" | "heard" | "silent";
 
@@ -409,8 +409,8 @@ export interface RaftCore {
    */
   isChangingLeader(nowMs: TimeMs): boolean;
   /**
-   * True if receiving `message` now would produce no output. The caller then need not call `takeOutput` until after the
-   * next input.
+   * True if receiving `message` now would have no immediate effect. The caller may then queue the message, and pass it
+   * to `receive` together with the next input.
    */
   mayWait(message: Message): boolean;
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */
