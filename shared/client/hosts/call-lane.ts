@@ -13,9 +13,9 @@ import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * A lane (a queue of unsent calls to one shard) starts to reject new calls only after its oldest call has actually
- * waited for this fraction of the timeout. An estimate alone would reject a burst of cheap calls that arrives behind
- * expensive calls.
+ * A lane (a queue of unsent calls to one shard) that is not overloaded yet rejects a new call for its estimated wait
+ * only after the oldest call has actually waited for this fraction of the timeout. An estimate alone would reject a
+ * burst of cheap calls that arrives behind expensive calls.
  */
 const WAITED_SHARE = 0.8;
 /** An overload ends when no call has been rejected for this fraction of a call's timeout. */

@@ -99,8 +99,8 @@ export class SilenceError extends OpError {
   }
 
   /**
-   * True if the host has responded to something else since the call timed out, and is not silent. Then the host is
-   * alive, and only its replica of the shard makes no progress.
+   * True if the host has responded to anything since the call timed out, and is not silent. Then the host is alive, and
+   * only its replica of the shard makes no progress. Always false for a forwarded call, and once the stream has ended.
    */
   get isHostResponsive(): boolean {
     return this.#isResponsive();

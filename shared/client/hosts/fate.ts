@@ -37,7 +37,7 @@ export interface AttemptState {
   readonly limitMs: number;
   /** The deadline of the whole call. */
   readonly endMs: number;
-  /** Until when the attempt may keep waiting on a blocked host. The function `holdUntilMs` computes it. */
+  /** Until when the attempt may keep waiting on a blocked host. See the function `holdUntilMs`. */
   readonly holdUntilMs: number;
 }
 
@@ -76,9 +76,9 @@ export function decideAttemptAction(
   if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
-  // Compute when the answer is due. A command blocks its host for at most `objectCommandMs`, because a watchdog then
-  // terminates the host. Add `SILENCE_MS`, because a host that was blocked may need to find the new leader before it
-  // can answer.
+  // Compute when the answer is due. By default, a command blocks its host for at most `objectCommandMs`, because a
+  // watchdog then terminates the host. Add `SILENCE_MS`, because a host that was blocked may need to find the new
+  // leader before it can answer.
   const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + SILENCE_MS;
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
