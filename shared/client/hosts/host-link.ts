@@ -58,7 +58,8 @@ export class HostLink {
 
   /**
    * Sends a proposal, a read or another call that the call stream can carry. The answer has the same field as the
-   * question: for example, `{ read }` is answered with `{ read }`. Mutates `question`.
+   * question: for example, `{ read }` is answered with `{ read }`. A `{ forward }` is answered with the field of the
+   * call that it contains. Mutates `question`.
    */
   async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<AnswerSent> {
     return await this.askFor(shardId, question, limit, unchanged);

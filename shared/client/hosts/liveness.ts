@@ -28,7 +28,7 @@ export interface LivenessListener {
 interface Probes {
   /** Resolves to true if the host has answered. */
   readonly ping: () => Promise<boolean>;
-  /** True if data was transferred since the previous call; see `HostChannel.watchTraffic`. */
+  /** True if a substantial amount of data was transferred since the previous call; see `HostChannel.watchTraffic`. */
   readonly hadTraffic: () => boolean;
   /** Called when the host becomes silent. It is set only if the caller can use other hosts. */
   readonly onSilent?: (() => void) | undefined;
@@ -71,7 +71,8 @@ export class Liveness {
 
   /**
    * True from when the host is found silent until it responds again. As a side effect, it pings a silent host to find
-   * out whether it is back. Only calls of this method do that, so a silent host that nobody needs costs nothing.
+   * out whether it is back. Apart from that, a silent host is pinged only while an answer is expected from it, so a
+   * silent host that nobody needs costs nothing.
    */
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();

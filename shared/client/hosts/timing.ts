@@ -13,8 +13,9 @@ export const GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
 export const HEALTHY_RESPONSE_MS = 1_000;
 /**
- * A host counts as silent if it sends nothing for this long while an answer is expected. A call that is safe to repeat
- * also moves to another host after this long without progress.
+ * A host counts as silent if it sends nothing for this long while an answer is expected. For an object call or a
+ * proposal in a session, this is also how long one attempt may make no progress. It limits the first attempt to open a
+ * watch too, if there are other hosts.
  */
 export const SILENCE_MS = 2_000;
 /**
