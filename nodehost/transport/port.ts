@@ -153,7 +153,8 @@ export interface Transport {
    */
   roundTripMs?(target: Target): TimeMs | undefined;
   /**
-   * Sends the buffered messages, with one Buffer per peer. The engine calls it after each pass over its ready replicas.
+   * Sends the buffered messages, with one Buffer per peer. The engine calls it during each pass over its ready
+   * replicas, after they have emitted their messages and before they apply entries.
    */
   flush(): void;
   /**

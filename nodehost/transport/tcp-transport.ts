@@ -23,7 +23,8 @@ import { TlsAcceptor } from "./tls-acceptor.js";
 import type { TransportTls } from "./tls-link.js";
 
 /**
- * How long a message with `mayWait` is held back, so that it can share a write with the next message to the same peer.
+ * The longest time that a message with `mayWait` is held back, so that it can share a write with the next message to
+ * the same peer.
  */
 export const MESSAGE_DELAY_MS = 5;
 

@@ -43,7 +43,7 @@ export interface OwnHost {
 
 /**
  * A placeholder that is sent as the TLS server name when connecting to an IP address, because TLS does not allow an
- * address there. Its value does not matter: the certificate is checked against the real address.
+ * address there. Its value does not matter: `checkHostName` compares the certificate with the real address.
  */
 const NO_NAME = "address.invalid";
 
@@ -62,7 +62,10 @@ export function clientEnvOf(access: Access): ClientEnv {
   return access.network?.env ?? REAL_CLIENT_ENV;
 }
 
-/** The loaded credentials of a client. The certificate files are read once, and shared by all connections. */
+/**
+ * The loaded credentials of a client. The certificate files are read once for all connections, and reloaded when they
+ * change.
+ */
 export class Access {
   readonly ownHost: OwnHost | undefined;
   /** Set only in simulations. @internal */
