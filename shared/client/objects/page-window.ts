@@ -11,8 +11,8 @@
  */
 const PAGES_MAX = 32;
 /**
- * The window grows only after requests that were faster than this. With slower requests, a larger window could make an
- * attempt exceed its time limit.
+ * After a request that took longer than this, the window is at most the number of pages that were transferred while it
+ * ran. A larger window could make an attempt exceed its time limit.
  */
 const SLOW_MS = 500;
 
@@ -104,8 +104,8 @@ export class RowPagePrefetcher<Page extends RowPage> {
   #spans: number[] = [];
 
   /**
-   * Returns the same rows as `read(after)`, from a prefetched page if possible, and prefetches the next pages. `after`
-   * must not decrease from call to call.
+   * Returns the rows that follow `after`, and prefetches the next pages. It uses a prefetched page if possible, which
+   * may end at a different row than `read(after)` would. `after` must not decrease from call to call.
    */
   async page(after: number, read: (after: number) => Promise<Page>): Promise<Page> {
     const page = (await this.#guessed(after)) ?? this.#measured(after, this.#window.begin(), await read(after));

@@ -34,8 +34,8 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
 };
 
 /**
- * A function that warns about the imported record at `place`, such as "record 7", unless the same warning was already
- * given.
+ * A function that warns about the imported record at `place`, such as "record 7", unless a warning with the same
+ * `text` was already given for any record.
  */
 export type RecordWarningHandler = (place: string, text: string) => void;
 
@@ -86,7 +86,7 @@ export function countMismatchError(what: string, field: string, stated: number, 
   return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }
 
-/** The error for rows or timers whose object has not appeared by the end of the import. */
+/** The error for rows or timers that are left at the end of the import, because no record of their object followed. */
 export function orphanedRecordsError(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
   const hint = hasCome ? ": move them before the record with its state" : "";
   return invalid(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);

@@ -44,8 +44,8 @@ const ROW_BYTES = 200;
  */
 const CONCURRENT_STAGES = 32;
 /**
- * The maximum number of pages in one request that stages rows (sends them ahead of their object). This many pages fit
- * into one log entry, even if the last row has 1 MiB.
+ * The largest window, in pages, for one request that stages rows (sends them ahead of their object). A request may
+ * exceed the window by one page (`partsOf`). It still fits into one log entry, even if the last row has 1 MiB.
  */
 const PART_PAGES_MAX = 10;
 
