@@ -23,7 +23,7 @@ export interface FileEntry {
   readonly line: number;
 }
 
-/** Settings whose value is the path of a file or directory. */
+/** Settings that name another file, or the directory of the TLS files. `ConfigFile.locate` resolves their paths. */
 const FILES: ReadonlySet<string> = new Set([
   "tlsDir",
   "tlsCa",

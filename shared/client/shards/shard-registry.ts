@@ -272,8 +272,8 @@ export class ShardRegistry {
       this.#endPause = new AbortController();
       if (signal.aborted) return;
       // Wait before the next search, until two parallel pauses have both ended. The first is the same as between the
-      // retries of a call. The second is longer, and failing calls can end it early (`hurry`), because they may need a
-      // newer registry.
+      // retries of a call. The second can grow longer, and failing calls can end it early (`hurry`), because they may
+      // need a newer registry.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),

@@ -71,7 +71,7 @@ export class SilentHosts {
   explain(error: unknown): unknown {
     const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
     if (!isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
-    // Prefer a late rejection to DL_ERR_NOT_LEADER. A late rejection is the leader's answer, after the client had given
+    // Prefer a late rejection to DL_ERR_NOT_LEADER. A late rejection is a host's answer, after the client had given
     // up on it, that the attempt had no effect. It says more than the errors of the followers: while a command waits on
     // the leader, they can only say that they do not lead.
     if (!isUnknown) return (error.code === "DL_ERR_NOT_LEADER" && this.#abandoned.at(-1)?.lateRejection) || error;
