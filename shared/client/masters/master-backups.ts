@@ -37,7 +37,7 @@ export interface ListedBackup {
   readonly masterId?: number;
 }
 
-/** A keyspace to restore; see RestoreCopyRequest in proto/backups.proto. @internal */
+/** A keyspace or a single shard to restore; see RestoreCopyRequest in proto/backups.proto. @internal */
 export interface KeyspaceRestoreRequest {
   readonly name: string;
   readonly source: string;
@@ -56,7 +56,7 @@ export interface KeyspaceRestoreRequest {
   readonly isKeyspace: boolean;
 }
 
-/** A shard of a keyspace that is being restored; see CopyShard in proto/backups.proto. @internal */
+/** A shard that is being restored, alone or as part of a keyspace; see CopyShard in proto/backups.proto. @internal */
 export interface RestoringShard {
   readonly shardId: ShardId;
   readonly replicaId: number;

@@ -80,7 +80,7 @@ const SWITCHES: ReadonlySet<string> = new Set([
   "failFast",
 ]);
 
-/** The minimum of each numeric option. It is 1 for the options whose value 0 the protocol would read as "not given". */
+/** The minimum value of these integer options. Where it is 1, the protocol would read a 0 as "not given". */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
@@ -99,8 +99,8 @@ export function checkQueryOptions(check: OptionCheck, options: object | undefine
 export function checkChangeOptions(check: OptionCheck, options: object | undefined, names: AnyNames): void {
   for (const [name, value] of Object.entries(options ?? {})) {
     const isKnown = names[name] === true;
-    // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is misspelled, is not
-    // supported, or has a truthy value other than `true`.
+    // A caller that asks for a dry run must never get the real change. So reject a `dryRun` that is written as a
+    // variant such as `dry_run`, is not supported, or has a truthy value other than `true`.
     if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
       throw invalid(
         names["dryRun"] === true

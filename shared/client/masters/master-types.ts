@@ -322,7 +322,7 @@ export interface DetailedStatus extends MastersStatus {
   readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
   /** The spare masters, which can replace a lost master. `state` is "ready", "silent", "joining" or "voter". */
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
-  /** If a spare master is to replace a lost master, this says what the replacement is waiting for. */
+  /** What the replacement of a master, for example by a spare master, is waiting for. */
   readonly replacement: string;
   /** The status of the backups. Masters before version 0.4 do not report it. */
   readonly backup?: BackupStatus | undefined;
@@ -482,8 +482,8 @@ export interface BackupOptions extends ClientCallOptions {
 export interface Backup {
   readonly directory: string;
   /**
-   * One entry for each shard. `checked` is true if the shard's export was read back and is valid. Otherwise `error`
-   * says what is wrong.
+   * One entry for each shard that the backup covers. `checked` is true if the shard's export was read back and is
+   * valid. Otherwise `error` says what is wrong.
    */
   readonly entries: readonly {
     readonly shardId: ShardId;
