@@ -144,7 +144,8 @@ export const realHeap: Heap = {
 /**
  * Warns if the heap limits of `count` host processes, which inherit the flags of this process, together exceed the
  * fraction `HEAPS_SHARE` of the memory. V8 sizes each heap as if its process had the machine to itself. If several
- * hosts fill the memory first, the kernel kills one of them before any host rejects a write.
+ * hosts fill the memory first, the kernel kills one of them before any host rejects a write. A single host process
+ * never causes the warning.
  */
 export function warnIfHeapsExceedMemory(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;

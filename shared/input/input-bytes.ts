@@ -11,8 +11,8 @@ export type BytesInput = Uint8Array | string;
 
 const encoder = new TextEncoder();
 /**
- * Maximum length of a string that is encoded without TextEncoder. V8 keeps a Uint8Array of up to this length in its
- * heap, whereas TextEncoder always allocates a buffer outside the heap.
+ * Maximum length of an ASCII string that is encoded without TextEncoder. V8 keeps a Uint8Array of up to this length in
+ * its heap, whereas TextEncoder always allocates a buffer outside the heap.
  */
 const SHORT_TEXT = 64;
 
