@@ -14,7 +14,7 @@ export const FOLLOW_LAST_ROWS_MAX = 10_000;
 export interface FollowPosition {
   /**
    * Identifies the collection, so that a reader notices when the object was removed and created again. It is the log
-   * index at which the collection got its first row, or 0 until the reader has seen a collection.
+   * index of the collection's first change, or 0 until the reader has seen a collection.
    */
   born: number;
   after: number;

@@ -29,10 +29,10 @@ export interface QueryContext<State, Collections = unknown> {
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this object type that stored the command's arguments, so they have that version's format. For a
-   * task, it is the version of the command that set the timer, sent the message or request, or started the effect. For
-   * a call, it is the current version, or the version of the effect that makes the call. Hosts always set this field.
-   * It is optional only so that tests can build a context by hand.
+   * The version of this object type under which the command's arguments were stored, so they have that version's
+   * format. For a task, it is this type's version in the code that set the timer, sent the message or request, or
+   * started the effect. For a call, it is the current version, or the version of the effect that makes the call. Hosts
+   * always set this field. It is optional only so that tests can build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
