@@ -570,8 +570,8 @@ class Pass {
         result,
       );
       // If the shard reports a result for each record, and not just a count, send the remaining pages of timers even
-      // for a skipped object. An interrupted run of the import may have left the object with suspended timers and
-      // without some of these pages. The shard knows which pages are missing.
+      // for a skipped object, unless its record has `ifRevision`. An interrupted run of the import may have left the
+      // object with suspended timers and without some of these pages. The shard knows which pages are missing.
       const isHeld = typeof result !== "number" && !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;

@@ -147,13 +147,13 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #unreached = 0;
   /**
    * `#tooNew`: a host's error that the object's version is newer than the host's code. `#mayBeServed`: another host in
-   * this round has failed only temporarily, so it may serve the call later.
+   * this round was reached and has returned a retryable error, so it may serve the call later.
    */
   #tooNew: OpError | undefined;
   #mayBeServed = false;
   /**
-   * Set if this client's queue for a host has rejected this read. The read is then not retried after the current pass
-   * over the hosts, and fails with this overload error.
+   * An overload error that makes the current round the call's last. It is set if this client's queue for a host rejects
+   * a read, or if a host rejects a call to a shard that is already known to be overloaded (`#onOverloaded`).
    */
   #overload: OpError | undefined;
   /** A host has rejected an attempt for overload. */
@@ -276,8 +276,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
     const host = hosts[i];
     // After a "busy" answer, skip the other hosts, which would only forward to the same busy leader. They are still
-    // asked every `BUSY_ROUNDS` rounds. They are also asked in the call's last round (`#overload` is then set), because
-    // they can answer a query themselves.
+    // asked every `BUSY_ROUNDS` rounds. They are also asked if an overload error has made this round the call's last
+    // (`#overload`), because they can answer a query themselves.
     const skipsOthers = this.#isBusy && this.#overload === undefined && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0;
     // If the leader is overloaded, do not send a proposal to a follower. The follower would forward the proposal, which
     // would then bypass the leader's queue of waiting proposals and make the leader's log too long.

@@ -43,7 +43,7 @@ import { SlotMap } from "./slot-map.js";
  */
 export interface ShardKeyspace {
   readonly name: string;
-  /** The current shards, in the order of their slots (the hash ranges of keys). A restore replaces them. */
+  /** The current shards, in the order of their slots (each key hashes to one slot). A restore replaces them. */
   readonly shardIds: readonly ShardId[];
   /** The shard that has the key now. Do not cache the result: after a restore, the old shard may still be running. */
   shardOf(key: string): ShardId;
