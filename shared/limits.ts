@@ -1,5 +1,5 @@
 /**
- * Limits that several folders share, with their units in their names. Other limits are defined beside their code.
+ * The main limits of the system, with their units in their names. Other limits are defined beside their code.
  * Exceeding a limit causes an OpError before anything is appended, and never a growing buffer.
  */
 export const LIMITS = {
@@ -120,15 +120,15 @@ export const LIMITS = {
    */
   snapshotBytesPerSecond: 50_000_000,
   /**
-   * For this long after a process starts, it is made the leader of a shard only if no other process can lead that
-   * shard.
+   * For up to this long after its start, a process counts as cold, because its code is not optimized yet. When
+   * leaderships are moved off a host, other processes are preferred to a cold one. Elections are not affected.
    */
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
   /**
-   * Sessions of one shard. All replicas must apply the same session limits (this one and those below), so versions that
-   * run together must have the same values.
+   * Sessions of one shard. All replicas must apply the same session limits (this one and the next two), so versions
+   * that run together must have the same values.
    */
   sessionsPerShardMax: 4096,
   /** Results that are stored per session. A client with one proposal in flight needs only one. */
@@ -142,8 +142,8 @@ export const LIMITS = {
   lmdbWalkMs: 60_000,
   lmdbWalkBytesPerMs: 10_000,
   /**
-   * Before an LMDB environment is opened, a copy of it is checked. An environment larger than this is checked in place
-   * instead, and its checksums are skipped if it was closed cleanly.
+   * An LMDB environment that was not closed cleanly may have to be checked before it is opened. That check runs on a
+   * copy, unless the environment is larger than this. A larger environment is checked in place.
    */
   lmdbCopyBytesMax: 256 * 1024 * 1024,
   /** Default time between two checks of all data of a host. */
@@ -215,9 +215,9 @@ export const LIMITS = {
    */
   objectHurriedTimersMax: 10_000,
   /**
-   * A shard keeps a list of the effects that failed permanently and have no `failed` handler. These are the time for
-   * which an effect stays in that list, and the list's maximum length and size. The values affect how entries are
-   * applied, so they must not change.
+   * A shard keeps a list of the effects that failed permanently and have no `failed` handler, or whose object an import
+   * has replaced. These are the time for which an effect stays in that list, and the list's maximum length and size.
+   * The values affect how entries are applied, so they must not change.
    */
   objectGivenUpMs: 7 * 86_400_000,
   shardGivenUpMax: 1000,
@@ -297,7 +297,7 @@ export const LIMITS = {
   peerReplicasMax: 262_144,
   /**
    * A host uses the messages of a peer or replica only after its record of the sender's identity is durable. This is
-   * the maximum number of messages that are buffered per sender until then.
+   * the maximum number of messages per replica, or of message batches per peer, that are buffered until then.
    */
   heldMessagesMax: 64,
   reportShardsMax: 200_000,

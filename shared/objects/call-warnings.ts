@@ -75,8 +75,8 @@ export function checkKeysOptions(options: unknown, known: readonly string[], onW
 }
 
 /**
- * Separates the option `caller` of `TestObjects` from the client options. Warns if `options` is not a plain object,
- * because a real client would reject it.
+ * Separates the option `caller` of `TestObjects` from the client options. Warns if `options` is iterable (such as an
+ * array) or is not an object, because a real client would reject it.
  */
 export function extractCallerOption(
   options: { readonly caller?: string | undefined },
