@@ -97,7 +97,7 @@ export interface ManagedKeyspace {
   readonly copy?: string;
   /**
    * The target number of shards, which the masters reach by splitting shards, or "auto" if they choose the number.
-   * Absent unless an operator has requested it.
+   * Absent unless such a target or "auto" was requested.
    */
   readonly wantedShards?: number | "auto";
   /** Shards that were split. Absent if there are none. */

@@ -100,8 +100,8 @@ export type RecordChange =
 /** A batch of the change feed whose changes have all the fields of exported records. */
 export interface RecordBatch extends ChangeBatch<RecordChange> {
   /**
-   * Set if point-in-time recovery can stop after this batch. The changes so far then reproduce each shard exactly as it
-   * was at some moment between these two times.
+   * Set if the changes so far reproduce each shard exactly as it was at some moment between these two times.
+   * Point-in-time recovery can stop after such a batch if the archive has recorded its mark.
    */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };
 }

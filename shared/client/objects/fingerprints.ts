@@ -9,7 +9,10 @@ type Part = string | Uint8Array;
 /** The 32-bit words in one slot of the hash table: two for the hash of the name, and two for the checksums. */
 const SLOT_WORDS = 4;
 
-/** Two 32-bit checksums of an object's or row's content, which show whether a duplicate has different content. */
+/**
+ * Two 32-bit words that show whether a duplicate has different content. An object has two checksums, and a row has a
+ * checksum and the length of its value.
+ */
 export type Checksums = readonly [number, number];
 
 /** Returns a 32-bit, non-cryptographic checksum of a sequence of strings and byte arrays. */

@@ -81,8 +81,9 @@ async function storedAnswer(
 
 /**
  * Wraps `operate` so that it retries on a child shard if the shard was split. An import uses it for everything except
- * writing pages and the operations that it runs on every shard. An operation with keys goes to the children that have
- * those keys. The other operations only check something against the object definitions, which any child can do.
+ * writing pages and the operations that go through `ImportKeyspaceAccess`. An operation with keys goes to the children
+ * that have those keys. The other operations only check something against the object definitions, which any child can
+ * do.
  */
 export function withRetryAfterSplit(shards: KeyspaceShardLookup, operate: CallShardOperation): CallShardOperation {
   const across: CallShardOperation = async (shardId, name, argument) => {
