@@ -93,8 +93,9 @@ export interface FollowPageRequest extends FollowedCollection {
   readonly after: number;
   readonly last?: number | undefined;
   /**
-   * The users for whom a web server requests this page. `authorize` is called for each of them, instead of for the
-   * caller. The request fails only if none of them is allowed. Hosts before version 0.4 ignore the field.
+   * The users for whom a web server requests this page. `authorize` is called for them instead of for the caller,
+   * except for users whose stamp is still current. The request fails only if none of the users is allowed. Hosts before
+   * version 0.4 ignore the field.
    */
   readonly readers?: UsersByStamp;
   /**
@@ -237,8 +238,8 @@ function adopt(
   if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  // Check whether the reader is past the collection's last key. That key decreases only if the object was removed and
-  // created again, or if the shard was restored from a backup. In both cases the reader must start over.
+  // Check whether the reader is past the collection's last key. Unless the object was removed or replaced, that key
+  // decreases only if the shard was restored from a backup. A reader that is past the key must start over.
   if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);

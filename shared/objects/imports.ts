@@ -24,7 +24,7 @@ export type ImportPageResult = Uint8Array | number;
 export interface ImportMode {
   /**
    * If true, all timers, alarms and expiries are suspended. Otherwise they are suspended only for objects that have an
-   * overdue timer or alarm.
+   * overdue timer or alarm, or whose timers arrive in several pages.
    */
   readonly holdsAll: boolean;
   /**

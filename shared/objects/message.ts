@@ -5,7 +5,7 @@ const NOTHING = new Uint8Array(0);
 
 /**
  * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. It
- * is shown in the plan of every admin request that lets the restored objects run.
+ * is meant for the plans of admin requests that let the restored objects run.
  */
 export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
