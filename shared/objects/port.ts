@@ -7,8 +7,8 @@ import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
 /**
- * A function that waits until there is memory for a query's answer, and then runs the query by calling `find`. It
- * counts the answer against the memory limit. Rejects with DL_ERR_SYSTEM_BUSY.
+ * A function that runs a query by calling `find`, and counts the answer against the memory limit. Rejects with
+ * DL_ERR_SYSTEM_BUSY if there is no memory for the answer.
  */
 export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
 
@@ -97,8 +97,8 @@ export interface CallBatch extends BatchResultSink {
   /** Fails all calls of the batch, more cheaply than calling `fail` for each. None of them may have a result yet. */
   failAll?(error: unknown): void;
   /**
-   * Runs `find` for each query once there is memory for its answer, and completes the query with what `find` returns or
-   * throws. Never rejects.
+   * Runs `find` for each query, and completes the query with what `find` returns or throws. If there is no memory for
+   * its answer, the query fails with DL_ERR_SYSTEM_BUSY instead. Never rejects.
    */
   lookUp<Query extends BatchCallRef>(queries: Iterable<Query>, find: (query: Query) => ObjectAnswer): Promise<void>;
 }
@@ -122,8 +122,8 @@ export interface ObjectListing {
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
 /**
- * The key of a method of an object shard's state machine. The method returns the shard's `SplitLoad`: the figures that
- * determine what a split would cost.
+ * The key of a method of an object shard's state machine. The method returns the shard's `SplitLoad`: the figures that,
+ * together with the shard's size, determine what a split would cost.
  */
 export const SPLIT_LOAD = Symbol.for("drumline.splitLoad");
 
