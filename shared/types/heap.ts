@@ -68,8 +68,8 @@ export function wastedPageBytes(bytes: number): number {
 }
 
 /**
- * The key of a method that the built-in state machines have. The method estimates the memory use of their data, and
- * must be cheap.
+ * The key of a method that the built-in in-memory state machines have. The method estimates the memory use of their
+ * data, and must be cheap.
  */
 export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 

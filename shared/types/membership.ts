@@ -58,7 +58,8 @@ export interface ConfigChange {
 }
 
 /**
- * An empty member list that all memberships share. This saves memory on a host with tens of thousands of memberships.
+ * An empty member list, shared by all memberships that have no members of some kind. This saves memory on a host with
+ * tens of thousands of memberships.
  */
 export const NO_MEMBERS: ReadonlyMap<ReplicaId, Target> = new Map();
 /** An empty set of removed replica ids that all memberships share, like `NO_MEMBERS`. */

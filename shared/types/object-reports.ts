@@ -20,10 +20,10 @@ export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as con
 
 /**
  * Maximum number of rows of statistics of each kind, such as one row per method, in a host's reports and metrics.
- * Further rows are summed up in one row named `OTHER_ROW_NAME`.
+ * Further rows are summed up in one additional row per keyspace, named `OTHER_ROW_NAME`.
  */
 export const OBJECT_ROWS_MAX = 500;
-/** The name of the row that sums up all rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
+/** The name of the row that sums up a keyspace's rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
 export const OTHER_ROW_NAME = "(other)";
 /** Maximum number of keyspaces for which a host's report has statistics. */
 export const REPORTED_KEYSPACES_MAX = 256;

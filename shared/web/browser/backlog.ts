@@ -16,7 +16,7 @@ import { OverloadPeriod } from "../../overload-period.js";
 const INTERVALS = 5;
 /** The backlog is not considered overloaded until its oldest call has waited for this fraction of its timeout. */
 const OBSERVED_SHARE = 0.25;
-/** The fraction of its timeout that a call may wait in the browser client during an overload. */
+/** The fraction of its timeout that a call may wait during an overload. */
 export const OVERLOAD_WAIT_SHARE = 0.1;
 
 /**
@@ -75,7 +75,8 @@ export class Backlog<Call extends TimedCall> {
 
   /**
    * True if a new call would wait too long and must be rejected. As a side effect, the rejection is recorded. That
-   * begins or extends the overload period, during which a call may wait only for `OVERLOAD_WAIT_SHARE` of its timeout.
+   * normally begins or extends the overload period. A call that the period covers may wait only for
+   * `OVERLOAD_WAIT_SHARE` of its timeout.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)
