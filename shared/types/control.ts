@@ -72,7 +72,10 @@ export type SplitPhase = (typeof SPLIT_PHASES)[number];
 
 /** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
-  /** The id of the last split for which the replica has applied a request; 0 if there was none. */
+  /**
+   * The id of the last split that created the shard, or for which the replica has applied a request; 0 if there was
+   * none.
+   */
   readonly splitId: number;
   readonly phase: SplitPhase;
   /**
@@ -184,8 +187,8 @@ export interface MemberProgress {
   /** Set while the leader sends this member a snapshot. */
   readonly copy?: SnapshotTransferProgress;
   /**
-   * How long the member has been missing committed entries. Set in reports to masters only if that time is unusually
-   * long. Hosts before 0.7 do not report it.
+   * How long the member has been missing committed entries. Set in reports to masters if that time is unusually long,
+   * or if the member had no log entries when its lag began. Hosts before 0.7 do not report it.
    */
   readonly behindMs?: number;
 }

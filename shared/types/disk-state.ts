@@ -10,8 +10,8 @@ export function clampReserveBytes(shareBytes: number, bytesMax: number): number 
 }
 
 /**
- * Returns how many bytes a host keeps free on a disk of this size. The host considers the disk full when no more than
- * that is free, and the masters plan accordingly.
+ * Returns how many bytes a host keeps free on a disk of this size. The host considers the disk full when less than that
+ * is free, and the masters plan accordingly.
  */
 export function reservedFreeBytes(sizeBytes: number): number {
   return clampReserveBytes(sizeBytes / 16, LIMITS.diskReserveFreeBytesMax);
