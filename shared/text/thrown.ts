@@ -20,7 +20,7 @@ const REASONS = ["message", "reason", "detail", "description", "error_descriptio
 const UNREADABLE = "a value that cannot be converted to a string";
 
 /**
- * One error in a chain of causes, with the text that goes before and after its message. Only the message is shortened.
+ * One error of a description, with the text that goes before and after its message. Only the message is shortened.
  */
 interface Link {
   readonly before: string;
@@ -126,7 +126,7 @@ function messageOf(thrown: unknown): string {
   if (!isObject(thrown)) return own ?? UNREADABLE;
   if (own !== undefined && !own.includes("[object ") && typeof thrown !== "function") return own;
   const [name, message] = [read(thrown, "name"), read(thrown, "message")];
-  // The string contains "[object ...]", because the error's message was made from an object or is an object. If the
+  // The string of an Error contains "[object ...]" if its message was made from an object or is an object. If the
   // message is a string, there is nothing better to show.
   if (isErrorSafely(thrown) && own !== undefined && typeof message === "string") return own;
   const reason = [thrown, message]

@@ -16,8 +16,8 @@ export interface WriteRefusal {
   /** Which writes the replica still accepts. "deletions" includes other writes that add no data. */
   readonly accepts: "deletions" | "nothing";
   /**
-   * What is full. "log" means that the log is full and cannot be compacted, and "memory" means the process's memory
-   * outside the heap.
+   * What is full. "log" means that the log is too long, because compaction is impossible or does not keep up. "memory"
+   * means the process's memory outside the heap.
    */
   readonly cause: "log" | "disk" | "heap" | "memory";
   /** The host of another member whose heap or memory is full. Empty if the cause is on the replica's own host. */
@@ -36,8 +36,8 @@ export interface CallDeadline {
 export interface ShardCapacity {
   accepts(): AcceptedWrites;
   /**
-   * Returns the error for a write that is not accepted. On a leader, this also starts a search for a voter with free
-   * capacity.
+   * Returns the error for a write that is not accepted. If the disk is short of space, a leader may also start to look
+   * for a voter with free space, to transfer its leadership there.
    */
   refuse(): OpError;
   /** False if too many bytes are in flight to accept a command with arguments of this size. */
@@ -45,7 +45,7 @@ export interface ShardCapacity {
   /** False while the log is so busy that a write of this size must wait before it is appended. */
   fitsInLog(call: CallDeadline, bytes: number, nowMs: TimeMs): boolean;
   /**
-   * Reserves log space for outcomes that are about to be proposed, so that `fitsInLog` counts them. A negative size
+   * Counts outcomes that are about to be proposed as in flight, so that `fitsInLog` includes them. A negative size
    * releases the reservation.
    */
   reserveLog(bytes: number): void;
@@ -72,8 +72,8 @@ export const UNLIMITED_CAPACITY: ShardCapacity = {
 };
 
 /**
- * The key of a method of the built-in state machines. The method returns true if a command may be proposed while the
- * shard accepts only deletions.
+ * The key of a method that some built-in state machines have. The method returns true if a command may be proposed
+ * while the shard accepts only deletions.
  */
 export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 

@@ -13,7 +13,10 @@ const HOST = { heapBytes: 16 * MIB, pageBytes: 16 * MIB };
  * The smallest share that a store gets. Smaller transactions would cost more in disk flushes than they save in memory.
  */
 const SHARE_BYTES_MIN = 64 * 1024;
-/** Maximum heap size of one transaction's changes. Larger transactions would block the event loop for too long. */
+/**
+ * The heap size of uncommitted changes at which a store should commit, even if the budget is not used up. Larger
+ * transactions would block the event loop for too long.
+ */
 export const TRANSACTION_BYTES_MAX = 2 * MIB;
 const PAGE_BYTES = 4_096;
 /** The overhead of a record in its page, besides key and value. */
