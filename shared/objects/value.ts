@@ -94,12 +94,12 @@ export interface Encoding {
   readonly exact: boolean;
   /**
    * If true, a value is rejected if the encoding would lose a part of it other than those that `exact` covers, such as
-   * a getter. If false, such parts are omitted.
+   * a getter. If false, such parts are omitted, except that an enumerable getter is stored as its current value.
    */
   readonly strict: boolean;
   /**
-   * Unwraps the proxies of a state that a command is changing. `contentOf` returns the current content of an object,
-   * which is faster than reading it through its proxy.
+   * Unwraps the proxies of a state that a command or query is using. `contentOf` returns the current content of an
+   * object, which is faster than reading it through its proxy.
    */
   readonly draft: { contentOf(value: object): object } | undefined;
 }

@@ -29,7 +29,8 @@ function evaluate(expression: string): void {
 
 /**
  * Checks that the watchdog can interrupt this thread, and must be called on the watched thread. Warns and returns false
- * if `blameRunningEffect` and `exitMainThread` cannot reach it.
+ * if the inspector cannot be used. On a worker thread it always warns, because `blameRunningEffect` reaches only the
+ * main thread, but it may still return true.
  */
 export function checkInterrupts(): boolean {
   let works = false;

@@ -47,8 +47,8 @@ export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
 }
 
 /**
- * Installs the wrappers of `process.emit` and `queueMicrotask` if they are missing. Call it before each attempt of an
- * effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
+ * Installs the wrappers of `process.emit` and, before Node 24, `queueMicrotask` if they are missing. Call it before
+ * each attempt of an effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
  */
 export function guardProcess<Scope>(storage: EffectContextStorage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);

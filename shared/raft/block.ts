@@ -1,7 +1,8 @@
 /**
  * A block contains the log entries of one append. It is encoded once, and passed unchanged from the leader's memory
  * through the network into every log and state machine. Each entry has a request key, which identifies the proposal
- * that it came from. Integers are little-endian; docs/internals/formats.md describes the types of entries.
+ * that it came from. A new leader's empty entry and Metadata entries have only a placeholder key. Integers are
+ * little-endian; docs/internals/formats.md describes the types of entries.
  *
  *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
  *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId
@@ -246,8 +247,8 @@ export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Arra
 
 /**
  * Returns the form of `block` that a witness stores. It covers all entries of the block, ignoring any clipping. Config
- * changes keep their content and request key, and every other entry becomes an empty Metadata entry. The caller must
- * pass the result to `sealBlock`, with `block.baseIndex` and the block's term.
+ * changes keep their content and request key, and every other entry becomes a Metadata entry without its command,
+ * request key and session. The caller must pass the result to `sealBlock`, with `block.baseIndex` and the block's term.
  */
 export function metadataBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
