@@ -549,8 +549,8 @@ export interface TaskRepairRequest extends TaskSelection {
 interface Cursor {
   readonly afterId: number;
   /**
-   * The highest task id that this run of `amend` visits, over all its pages. A retried task that fails again gets a
-   * higher id, and so is not visited twice.
+   * The highest task id at the start of the request. The pages cover only the ids up to this one. A retried task that
+   * fails again gets a higher id, and so is not retried twice.
    */
   readonly lastId: number;
   readonly afterKey: string | undefined;
@@ -567,7 +567,7 @@ export interface AmendedCounts {
 /** The result of one call of the operation `amend`. `next` is the position at which the next call continues. */
 export type TaskRepairPage = AmendedCounts & { readonly next: Cursor | undefined };
 
-/** A shard's answer to a delivery of messages from another shard. */
+/** A shard's answer to a delivery of messages, which may come from another shard or from the shard itself. */
 export interface DeliveryReceipt {
   readonly closed: readonly BackpressureTarget[];
   /**
@@ -580,8 +580,8 @@ export interface DeliveryReceipt {
 
 /**
  * An object that refuses new messages because of backpressure. Without `key`, it is a whole object type. The kinds of
- * senders are numbered (`Sender` in nodehost/objects/run/backpressure.ts), and the target refuses every sender whose
- * number is at most `stops`.
+ * senders are numbered (`SenderKind` in nodehost/objects/run/backpressure.ts), and the target refuses every sender
+ * whose number is at most `stops`.
  */
 export interface BackpressureTarget {
   readonly type: string;
@@ -596,7 +596,7 @@ export interface BackpressureTarget {
 export interface ImportPage {
   readonly records: readonly EncodedRecord[];
   readonly replace: boolean;
-  /** Controls for which imported objects the timers are suspended during the import. Requires feature level 8. */
+  /** Options of the import, for example which objects have their timers suspended. Requires feature level 8. */
   readonly mode?: ImportMode | undefined;
 }
 
@@ -778,14 +778,14 @@ export const OPERATIONS = {
     level: 8,
     parse: fields((given) => ({ ...importIdOf(given), progress: progressOf(given["progress"]) })),
   }),
-  /** Lists the objects whose timers an import has suspended. An empty page ends the list. */
+  /** Lists the objects whose timers, alarm and expiry an import has suspended. An empty page ends the list. */
   heldObjects: operation<After<ObjectName>, readonly ObjectName[]>({
     role: "admin",
     parse: fields(({ after }) => ({ after: isPlain(after) ? objectNameOf(after) : undefined })),
   }),
   /**
-   * Resumes the timers that an import has suspended. One call resumes only a limited number of timers, so it resolves
-   * to those of the given objects that are still suspended.
+   * Resumes the timers, alarms and expiries that an import has suspended. One call resumes only a limited number of
+   * timers, so it resolves to those of the given objects that are still suspended.
    */
   releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
     role: "admin",
@@ -898,8 +898,8 @@ export const OPERATIONS = {
   resume: operation<undefined, undefined>({ role: "admin", level: 3, checksApp: true, parse: () => undefined }),
 
   /**
-   * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` stops the shard from accepting
-   * commands. Repeat it until it returns a nonzero `sealedIndex`, from which on the shard's data no longer changes.
+   * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` makes all calls of the shard's
+   * objects wait. Repeat it until it returns a nonzero `sealedIndex`, from which on the shard's data no longer changes.
    */
   freeze: operation<SplitStepRequest, FreezeResult>({
     role: "admin",
@@ -908,7 +908,7 @@ export const OPERATIONS = {
     parse: fields(parseSplitStepRequest),
   }),
   /**
-   * Lets a shard accept commands: a new shard of a split, or the original shard if the split was aborted. A `freeze`
+   * Lets a shard serve calls: a new shard of a split, or the original shard if the split was aborted. A `freeze`
    * for the same split that arrives later does nothing.
    */
   thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
