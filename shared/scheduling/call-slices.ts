@@ -22,8 +22,9 @@ import { OverloadMeter } from "./overload-meter.js";
 const QUEUE_MS = 5;
 const HOST_MS = 20;
 /**
- * The time budget for calls is at least this factor times the duration of the host's other work, up to the limit that
- * `SILENCE_SHARE` sets. For example, if the other work took 4 ms in the last event loop iteration, calls get 32 ms.
+ * The time budget for all queues together is at least this factor times the duration of the host's other work, up to
+ * the limit that `SILENCE_SHARE` sets. For example, if the other work took 4 ms in the last event loop iteration, all
+ * queues together get 32 ms.
  * Each iteration has a fixed cost for the log write and the messages, so short iterations would lower the throughput of
  * a host on which many shards are busy.
  */
@@ -40,8 +41,8 @@ const SILENCE_SHARE = 1 / 4;
 const ACCEPT_BUDGETS = 4;
 /**
  * The `rank` of a queue grows with the time that it has used, and the queue with the lowest rank runs first. One call
- * raises the rank by at most this much. Otherwise a very slow call would put its shard behind all other shards for
- * minutes.
+ * or time slice counts towards the rank with at most this duration. Otherwise a very slow call would put its shard
+ * behind all other shards for minutes.
  */
 const RANK_STEP_MAX_MS = 200;
 
@@ -64,8 +65,8 @@ export class CallScheduler {
   readonly #waiting = new Set<ScheduledQueue>();
   #charged: ScheduledQueue[] = [];
   /**
-   * Time that all queues have used since the budgets were last reset. They are reset only after a budget has run out,
-   * which saves a timer in every event loop iteration that stays within the budgets.
+   * Time that all queues have used since the budgets were last reset. They are reset only after a budget has run out
+   * or a queue has had to wait, which saves a timer in the event loop iterations in which neither happens.
    */
   #spentMs = 0;
   #hostMs = HOST_MS;
@@ -73,9 +74,9 @@ export class CallScheduler {
   #rank = 0;
   #isInSlice = false;
   /**
-   * The time at which `#runRound` was scheduled, moved forward by the duration of each time slice since then. So
-   * `now()` minus this value is the time that the host spent outside time slices. Undefined if `#runRound` is not
-   * scheduled.
+   * The time at which `#runRound` was scheduled, moved forward by all time passed to `exclude` since then: calls,
+   * time slices, and the pause for new connections. So `now()` minus this value is the time that the host spent on
+   * other work. Undefined if `#runRound` is not scheduled.
    */
   #scheduledMs: TimeMs | undefined;
   #hasAccepted = false;
@@ -188,7 +189,7 @@ export class CallScheduler {
 
   /**
    * Renews the time budgets for a new event loop iteration. They grow with the time that the host spends on anything
-   * other than calls, so that calls keep their share when iterations are long.
+   * other than calls and background time slices, so that calls keep their share when iterations are long.
    */
   #resetBudgets(): void {
     const nowMs = this.now();

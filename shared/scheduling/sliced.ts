@@ -38,7 +38,7 @@ export function runAllSteps<T>(work: SteppedComputation<T>): T {
 /** `filterInSteps` tests this many items between two yields, because a yield costs as much as several map lookups. */
 const TESTS_PER_STEP = 64;
 
-/** Like `Array.filter`, but yields to the event loop between batches of items. `test` must be cheap. */
+/** Like `Array.filter`, but runs in steps, with one batch of items per step. `test` must be cheap. */
 export function* filterInSteps<T>(items: Iterable<T>, test: (item: T) => boolean): SteppedComputation<T[]> {
   const passed: T[] = [];
   let count = 0;

@@ -93,8 +93,8 @@ export class TimeSlicer {
   }
 
   /**
-   * Await this before each step of a long computation. Returns undefined if the current time slice has time left, and
-   * otherwise a promise that resolves in a later slice.
+   * Await this before each step of a long computation. Returns undefined if the current time slice has time left or
+   * the slicer is stopped, and otherwise a promise that resolves in a later slice.
    */
   nextStep(priority: Priority): Promise<void> | undefined {
     if (this.#state === "stopped" || this.#hasTime()) return undefined;
@@ -171,7 +171,10 @@ export class TimeSlicer {
     if (this.#slice !== undefined) this.#waiting[this.#slice.priority].shift()?.();
   }
 
-  /** Begins a time slice. Returns false if none is due, because no job is waiting or background jobs must pause. */
+  /**
+   * Begins a time slice. Returns false if none is due, because no job is waiting, background jobs must pause, or the
+   * slicer is stopped.
+   */
   #begin(): boolean {
     if (this.#state === "stopped") return false;
     const { now, timers } = this.#env;
