@@ -40,7 +40,7 @@ const CLOSING_MS = 1_000;
 /** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
 const BURST_SECONDS = 5;
 /**
- * Acknowledgments below this size are exempt from the rate limit. A real one is never larger, so a larger
+ * Expected acknowledgments below this size are exempt from the rate limit. A real one is never larger, so a larger
  * acknowledgment must have been padded by the client, and is counted.
  */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
@@ -224,9 +224,9 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
-    // A ping is answered with a `beat` (a heartbeat), but a new one is sent only if none is outstanding. The client
-    // answers each beat on arrival, so its answers to all beats that it has received came before this ping. An
-    // outstanding beat is therefore still on its way to the client, and will serve as the reply.
+    // Each ping after the first is answered with a `beat` (a heartbeat), but a new beat is sent only if none is
+    // outstanding. The client answers each beat on arrival, so its answers to all beats that it has received came
+    // before this ping. An outstanding beat is therefore still on its way to the client, and will serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 

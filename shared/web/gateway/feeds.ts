@@ -257,9 +257,10 @@ class Feed implements FollowPosition {
       return undefined;
     }
     const { stamp, refused } = page;
-    // A page without `refused` means that the host has not checked the individual readers. That happens if the host is
-    // older than version 0.4, or if its `authorize` has only just begun to use the state, so that the request listed no
-    // readers. If a check was needed, all readers of the group must leave the feed and read individually.
+    // A page without `refused` means that the host has not checked the individual readers, which is normal if
+    // `authorize` ignores the state. A necessary check is missing if a host older than version 0.4 has ignored the
+    // listed readers, or if `authorize` has only just begun to use the state, so that the request listed no readers.
+    // In these two cases, all readers of the group must leave the feed and read individually.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));

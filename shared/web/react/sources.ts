@@ -16,8 +16,8 @@ export interface Source {
   /** The result of a hook that has nothing to show. */
   readonly empty: object;
   /**
-   * Opens an iterator that continues where the previous iterator ended. `onAccepted` is called when the server has
-   * replied, even if the reply yields no value.
+   * Opens an iterator that continues where the previous iterator ended. For `follow`, `onAccepted` is called when the
+   * server has replied, even if the reply has no rows. A watch never calls `onAccepted`.
    */
   open(onAccepted: () => void): ObjectWatch<unknown>;
   add(value: unknown): void;
