@@ -1,9 +1,9 @@
 /**
  * Limits the memory of a process for gRPC calls: their requests, and answers that clients have not received yet.
  *
- * One connection may use at most as much memory as remains free in the whole process. So if some clients do not read
- * their answers, only their calls are refused, and part of the memory stays free for others. Each connection may always
- * use a small minimum.
+ * One connection may use at most as much memory as remains free under this limit. So if some clients do not read their
+ * answers, only their calls are refused, and part of the memory stays free for others. Each connection may always use a
+ * small minimum.
  */
 
 import { OpError } from "../errors.js";

@@ -341,8 +341,8 @@ function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal 
 }
 
 /**
- * The split status of a shard that was never split. It applies to most replicas of object shards, so their rows in a
- * report share this one object.
+ * The split status of a shard that was never split, and was not created by a split. It applies to most replicas of
+ * object shards, so their rows in a report share this one object.
  */
 const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 

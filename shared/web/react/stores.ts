@@ -27,7 +27,8 @@ const RETRY_MAX_MS = 10_000;
 const RETRY_GAP_MS = 200;
 /**
  * These errors are not retried on the same connection, where a retry would fail in the same way. The store tries again
- * when a new connection opens or the user changes.
+ * when a new connection opens or the user changes. The exception is a `follow` without `after`, which starts over
+ * immediately on DL_ERR_OBJECT_REPLACED (see `Source.isOutdatedBy`).
  */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
