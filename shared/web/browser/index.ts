@@ -110,8 +110,8 @@ export class BrowserClient {
       const { state, reason } = this;
       if (state === "refused" || state === "open") this[IS_LOGGED_OUT] = state === "refused";
       this.#failIfEnded();
-      // The link is idle during server-side rendering. `onState` is not called then, because it is written for a
-      // browser and may use its globals.
+      // The link is idle if it runs outside a browser and cannot connect, as in server-side rendering. `onState` is not
+      // called then, because it is written for a browser and may use its globals.
       if (this.#link.isIdle) return;
       // Each callback of the application runs in a microtask of its own, so that its exceptions cannot break the
       // client.

@@ -74,7 +74,7 @@ const BACKOFF_MAX_MS = 10_000;
 const STABLE_MS = 5_000;
 /**
  * The time limit for the server's first message, the `Welcome`. It is longer than the time that the server allows the
- * application's `authenticate` function.
+ * application's `authenticate` function. An asynchronous address function has the same time limit.
  */
 const WELCOME_MS = 15_000;
 /** While the connection is probed, some message must arrive within this time. */

@@ -14,8 +14,8 @@ export const PROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
 /**
- * The longest timeout of a call. This timeout plus `LATE_ATTEMPT_GRACE_MS` stays below the time for which hosts keep a
- * stored answer, so that a retry still finds the answer.
+ * The longest timeout of a call. This timeout plus `LATE_ATTEMPT_GRACE_MS` stays below the longest time for which hosts
+ * keep a stored answer. Hosts keep an answer until the call's deadline, and reject a deadline that is too far ahead.
  */
 export const TIMEOUT_MAX_MS = 240_000;
 /** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */
@@ -65,8 +65,8 @@ export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Follow
 
 /**
  * A message from a browser client to the server. The client answers each heartbeat (`beat`) with the same token. A
- * `ping` asks the server for a heartbeat. A client sends its first `ping` right after the `Welcome`, which tells the
- * server that the client can read `Part` messages.
+ * `ping` asks the server for a heartbeat. A client sends its first `ping` right after the `Welcome`. That `ping` tells
+ * the server that the client can read `Part` messages.
  */
 export type Request =
   | CallRequest

@@ -1,8 +1,8 @@
 /**
  * What the server knows about the link to one browser client: whether the client is still there, and how many bytes are
  * in flight. The buffers of the kernel and of proxies hide both, so the server inserts `beat` messages into the stream,
- * at each heartbeat interval and after every `MARK_BYTES`. The client echoes the token of each beat, which proves that
- * it has read everything before that beat. Tokens are random, so a client must read to answer.
+ * at each heartbeat interval, after every `MARK_BYTES`, and in reply to a `ping`. The client echoes the token of each
+ * beat, which proves that it has read everything before that beat. Tokens are random, so a client must read to answer.
  */
 import type { Context } from "./route.js";
 
@@ -23,8 +23,8 @@ const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The window (the limit on unacknowledged bytes) is `WINDOW_BYTES_MIN` plus the bytes that the link has delivered in
- * about the last `WINDOW_MS`. A full window therefore takes about this long to drain. That is also how long the answer
- * to a call waits behind other bytes in flight.
+ * about the last `WINDOW_MS`, and at most `WINDOW_BYTES_MAX`. Below that maximum, a full window takes about this long
+ * to drain. That is also how long the answer to a call waits behind other bytes in flight.
  */
 const WINDOW_MS = 1_000;
 /**

@@ -58,7 +58,7 @@ export class ConnectionAuthenticator {
     this.#waiting.add(socket);
     const verdict = await this.#authenticate(request);
     this.#waiting.delete(socket);
-    // A browser cannot see the HTTP status of an upgrade, so the WebSocket is accepted, and then closed with a code.
+    // A browser cannot see the HTTP status of an upgrade, so a refusal accepts the WebSocket and closes it with a code.
     this.#sockets.handleUpgrade(request, socket, head, (webSocket) => {
       const caller = this.#callerOf(verdict, webSocket);
       if (caller === undefined) return;
@@ -137,9 +137,9 @@ export class ConnectionAuthenticator {
   }
 
   /**
-   * Authenticates an open connection again. If the login has ended, the connection is closed with a code that lets the
-   * client reconnect, because its cookie may have been renewed meanwhile. The new connection is then authenticated as
-   * usual.
+   * Authenticates an open connection again. Unless `authenticate` returns the same user, the connection is closed with
+   * a code that lets the client reconnect, because its cookie may have been renewed meanwhile. The new connection is
+   * then authenticated as usual.
    */
   async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
