@@ -174,9 +174,9 @@ function checkField(name: string, value: unknown, min: number, expected: string)
 /**
  * Returns the default idle time after which a shard quiesces, that is, stops its heartbeats and timers.
  *
- * After a write, the leader skips heartbeats for a third of an election timeout (raft/replication.ts). By default the
- * shard quiesces before that time ends, so that it never has to send heartbeats. From then on, the periodic liveness
- * messages between hosts replace them.
+ * After a write, the leader normally skips heartbeats for a third of an election timeout (raft/replication.ts). By
+ * default, a shard without `leaseRead` quiesces before that time ends, so the periodic liveness messages between hosts
+ * replace its heartbeats.
  */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);
