@@ -41,7 +41,8 @@ export class ReportDeltaBuilder {
   /** A member that has responded within this time, one report interval, counts as responding. */
   readonly #heardMs: number;
   /**
-   * The rows of the last report, by shard. Undefined if the next report must be a full one, and not only the changes.
+   * The rows of the last report, by shard. Undefined before the first full report. Also undefined if the last report
+   * had two rows for one shard, in which case the next report must be a full one.
    */
   #rows: Map<ShardId, Sent> | undefined;
   #reports = 0;

@@ -159,7 +159,10 @@ function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
   return rsm.onDisk && snapshotter.newest !== undefined ? 0 : snapshotter.logBytes;
 }
 
-/** Returns the replica's state machine if it runs replicated objects, which can estimate their size and load. */
+/**
+ * Returns the replica's state machine if it can estimate its own size, as those of replicated objects and of the
+ * on-disk key-value store do.
+ */
 function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | undefined {
   return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;
 }

@@ -48,7 +48,7 @@ import type { Session } from "./session.js";
 import { convertStorageOrStateMachineError } from "./waiting.js";
 
 const NOTHING = new Uint8Array(0);
-/** Before a shard gets its first witness, the host of that witness must answer a probe within this time. */
+/** Before a shard with one voter gets its first witness, the witness's host must answer a probe within this time. */
 const PROBE_MS = 5_000;
 
 /** The member that a membership change adds, promotes or removes, and the membership on which the change is based. */
@@ -474,7 +474,7 @@ export async function completed(request: RequestState): Promise<{ readonly index
 }
 
 /**
- * Returns the deadline and signal that apply while a read on an embedded host waits in the replica's query queue. If
+ * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue. If
  * the caller has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be
  * started together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most
  * of the default timeout, the queue refuses new reads that it expects to wait too long.

@@ -27,7 +27,7 @@ export class PostCrashDataCheck {
     if (this.#needsCheck(replica) && this.#due.add(replica).size === 1) void this.#run();
   }
 
-  /** Starts no further checks. A check in progress ends only when the `ReplicaDataVerifier` is closed, too. */
+  /** Starts no further checks. A check in progress ends early only if the `ReplicaDataVerifier` is closed, too. */
   close(): void {
     this.#isClosed = true;
     for (const retry of this.#retries) retry.cancel();

@@ -16,12 +16,12 @@ import type { Engine, Replica } from "../engine/index.js";
 import type { ReplicaDataVerifier } from "./data-reader.js";
 
 /**
- * The check waits this long after a start, so that the host can first start its replicas and catch up. It waits as long
- * before it reads a suspect replica again.
+ * The pass over all replicas waits this long after a start, so that the host can first start its replicas and catch up.
+ * After reading a replica that remains suspect, the check waits as long before it reads that replica again.
  */
 const SETTLE_MS = 10 * 60_000;
 const POLL_MS = 10_000;
-/** Minimum time between two writes of the check's progress to disk. */
+/** While a pass over all replicas is running, the minimum time between two writes of its position to disk. */
 const STORE_MS = 5_000;
 
 /** The dependencies and the interval of a `PeriodicDataCheck`. */
