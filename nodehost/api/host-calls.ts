@@ -106,7 +106,7 @@ export interface AttachedObjects extends ObjectCalls {
   /**
    * For a host that is closing. In some shards, this host may have the last replica with the old version of the
    * objects' code, so that a newer version is waiting only for this host. This method withdraws the old version there,
-   * which lets the newer one take over. Undefined if there is no such shard.
+   * which lets the newer one take over. Undefined if there is no such shard, or too little time to withdraw.
    */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -512,8 +512,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Proposes commands in order as one request. A batch cannot use a session, so `session` must come from
-   * `getNoOPSession`. On outcome `unknown`, any prefix of the commands may be applied.
+   * Proposes commands in order as one request. A batch cannot use a session, so `session` must be a no-op session, for
+   * example from `getNoOPSession`. On outcome `unknown`, any prefix of the commands may be applied.
    */
   proposeBatch(session: Session, commands: readonly BytesInput[], options?: ProposalOptions): RequestState {
     return this.calls.proposeBatch(session, commands, options);

@@ -126,7 +126,7 @@ export class HostClock {
     };
   }
 
-  /** Lets the shards use this host's time as it is. Call it if the masters answer, but their replies have no time. */
+  /** Lets the shards use this host's time as it is. Call it if the masters answer, but never send a time. */
   expectNoTime(): void {
     this.#isTrusted = true;
   }

@@ -38,8 +38,8 @@ export interface MasterClientHost {
   readonly hostId: string;
   /**
    * Carries out one request. It first checks the request's `fence`: the request must be meant for this start of this
-   * host, and must not come from an outdated master. A request runs at most once per requestId, and the requests of a
-   * shard run in order. Never rejects.
+   * host, must not have expired, and must not come from an outdated master. A request runs at most once per requestId,
+   * and the requests of a shard run in order. Never rejects.
    */
   execute(request: HostRequest): Promise<HostResult>;
   /**

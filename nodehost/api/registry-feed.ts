@@ -80,8 +80,8 @@ export class RegistryFeed {
   }
 
   /**
-   * Returns the keyspace of a shard, or "" if it has none. Returns undefined if the shard is unknown here, and then
-   * asks the masters in the background.
+   * Returns the keyspace of a shard, or "" if it has none. If the shard is unknown here, asks the masters in the
+   * background, and returns undefined, or "" once this host has received the whole registry.
    */
   keyspaceOf(shardId: ShardId): string | undefined {
     const shard = this.#table.shards.get(shardId);
