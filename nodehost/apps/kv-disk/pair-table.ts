@@ -296,8 +296,8 @@ export class PairTable implements KvPairs {
   }
 
   /**
-   * Freezes the newest layer of in-memory changes, unless it has none, and begins a new layer for later changes. Frozen
-   * layers do not change any more.
+   * Freezes the newest layer of in-memory changes, and begins a new layer for later changes. Does nothing if the layer
+   * is empty and the applied index has not advanced. Frozen layers do not change any more.
    */
   #freeze(): void {
     const active = this.#activeLayer();

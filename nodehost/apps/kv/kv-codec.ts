@@ -66,7 +66,7 @@ export interface KvPage {
   readonly more: boolean;
 }
 
-/** The decoded answer to a `KvQuery`, as the state machine's `lookup` gives it. */
+/** The answer to a `KvQuery`, decoded from the bytes that the state machine's `lookup` returns. */
 export interface KvAnswer {
   readonly found: boolean;
   readonly bytes: Uint8Array;

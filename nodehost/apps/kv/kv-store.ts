@@ -20,7 +20,7 @@ export interface KvPair {
   readonly hash: PairHash;
   /**
    * Snapshots read the store through numbered views (`KvView`). This is the number of the last view that has returned
-   * this key, with its current or an earlier value.
+   * this pair, with its current or an earlier value. A key that is deleted and added again is a new pair.
    */
   seenBy: number;
 }
@@ -123,7 +123,10 @@ export class KvView {
   readonly hash: string;
   readonly #number: number;
   readonly #live: ReadonlyMap<string, KvPair>;
-  /** The pairs that have changed since the view was opened, as they were then; undefined for keys added since. */
+  /**
+   * The pairs that changed before the view returned them, as they were when the view was opened; undefined for keys
+   * added since then.
+   */
   readonly #kept = new Map<string, KvPair | undefined>();
   #keptPairs = 0;
 
