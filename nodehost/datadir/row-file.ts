@@ -112,10 +112,7 @@ export class RowFile {
     }
   }
 
-  /**
-   * Writes all rows to a new file. The rows may already include pending changes, which the next write then appends
-   * again.
-   */
+  /** Writes all rows to a new file, including the newest changes. If this fails, the next write repeats them. */
   async #rewrite(): Promise<void> {
     const { files, directory, name, crc32 } = this.#options;
     const bytes = Buffer.concat([lineOf(FIRST_LINE, crc32), lineOf([...this.#rows], crc32)]);

@@ -165,8 +165,8 @@ export class ApplyProgressMonitor {
 
   /**
    * True if the replica should let another voter lead: its data is not checked yet after a crash, or its host is still
-   * starting. On a starting host only leaders count, because there may be thousands of followers, which would all send
-   * queries.
+   * starting. The second reason applies only to leaders, because a starting host may have thousands of followers, which
+   * would all send queries.
    */
   #isUnready({ rsm, raft }: Replica): boolean {
     return rsm.isUnchecked === true || (this.isOpening && raft.role === "leader");
@@ -211,7 +211,7 @@ export class ApplyProgressMonitor {
       this.#ports.logger.warn({ shardId, replicaId }, `the damaged replica ${what}`);
     } else if (isHalted) {
       // The state machine may have halted since the replica stopped serving calls. Calling `setTrouble` again fails the
-      // requests that still wait for the state machine.
+      // requests of remote callers that still wait for the state machine.
       replica.setTrouble(trouble);
     }
     if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;

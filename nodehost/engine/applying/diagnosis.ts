@@ -46,7 +46,7 @@ export interface VoterProgress {
 /** Measurements of how well the replica applies its committed entries, taken at one moment. */
 export interface ApplyMeasurements {
   readonly applied: Index;
-  /** Index of the last entry in the running `update` call or, if none is running, of the next entry to apply. */
+  /** Index of the last entry in the running update or prefetch or, if none is running, of the next entry to apply. */
   readonly lastIndex: Index;
   /** True if committed entries are waiting to be applied, and a full disk is not the reason. */
   readonly isBehind: boolean;
@@ -114,9 +114,9 @@ export class ApplyDiagnosis {
   }
 
   /**
-   * True if the replica often applies late and another voter is much faster. A follower's delay affects clients only
-   * while the follower is holding back proposals (`isHoldingBack`). A follower that is not holding back therefore
-   * counts as slow only once its delay reaches `STALLED_MS`.
+   * True if the replica often applies late and another voter is much faster. A follower that is not holding back
+   * proposals (`isHoldingBack`) is assumed to keep no caller waiting, so it counts as slow only once its delay reaches
+   * `STALLED_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
     if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;

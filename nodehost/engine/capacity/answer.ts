@@ -51,7 +51,7 @@ export const SHORTAGES = {
   memoryFull:       row(["memory", "deletions", "deletions", "never",  true]),
   // The log has space only for the entries in flight.
   logShort:         row(["disk",   "deletions", "nothing",   "atOnce", true]),
-  // The host is using its disk reserve, and the state machine's file has no free pages.
+  // The host is using its disk reserve, and either the reserve is low or the state machine's file has no free pages.
   onReserve:        row(["disk",   "deletions", "all",       "paced",  true]),
   // The replica fills the log, because the disk has no space for its snapshot.
   snapshotRefused:  row(["disk",   "deletions", "nothing",   "atOnce", true]),
