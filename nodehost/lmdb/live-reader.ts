@@ -5,7 +5,8 @@
  *
  * LMDB reuses no page that an open reader may need, so a long transaction would make the file grow. Invariant: after
  * each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction continues at
- * the next key. Only the check after a crash uses a single transaction, because it must compare the totals.
+ * the next key. Only the check after a crash keeps its transaction however old it gets, because that check must
+ * compare the totals.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -67,7 +68,7 @@ async function check({ directory, isWhole }: CheckRequest, checker: RecordChecke
   writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
   readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
-  // Close the file before reporting the verdict, because the host may remove or replace the file as soon as it has it.
+  // Close the file first, because the host may remove or replace the file as soon as it has the verdict.
   await db.close();
   writeSync(STDOUT, CheckProgressLine.Sound);
 }

@@ -49,7 +49,10 @@ export interface CheckedLmdb {
   readonly mappedFile?: string;
   /** The marker that records on disk that the file is in use (use-mark.ts). Pass it to the file's `LmdbWriter`. */
   readonly mark?: InUseMarkerFile;
-  /** Like `db.get`, but counts the read for `isCold`, and loads a large uncached value with one disk read. */
+  /**
+   * Like `db.get`, but counts the read for `isCold`, and loads a large uncached value as a whole instead of page by
+   * page.
+   */
   get?(key: Buffer): Buffer | undefined;
   /** True while reads are likely to wait for the disk. */
   isCold?(): boolean;

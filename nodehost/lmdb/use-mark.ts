@@ -17,9 +17,9 @@ import { join } from "node:path";
 /** The marker file that exists while an LMDB is open, and so tells the next start whether there was a crash. */
 export class InUseMarkerFile {
   /**
-   * The state in which the previous process left the file. "closed" means that there is no file, and so no crash. After
-   * a crash, "suspect" means that damaged pages may have caused the crash, and "trusted" that the LMDB may be opened
-   * before it is checked.
+   * The state in which the previous process left the marker. "closed" means that there is no marker, and so no crash.
+   * "suspect" means that damaged pages may have caused a crash. "trusted" means that the LMDB may be opened before it
+   * is checked. It follows any other crash, or a clean stop while a check was still due.
    */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;
