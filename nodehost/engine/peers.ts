@@ -70,8 +70,9 @@ export class Peers {
   }
 
   /**
-   * Introduces the replica to the new member `added`, which may not know the replica's data directory yet. If a
-   * snapshot replaced the whole membership, `added` is undefined and the replica is introduced to all members.
+   * Introduces the replica to the member `added`, which may not know the replica's data directory yet. `added` is the
+   * subject of a membership change of any kind, and is skipped if it is no longer a member. If a snapshot replaced the
+   * whole membership, `added` is undefined and the replica is introduced to all members.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void {
     this.#beat.changed();

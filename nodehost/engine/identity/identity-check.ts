@@ -62,7 +62,7 @@ interface Introduction {
   readonly sinceMs: TimeMs;
   /** Members that have not answered. */
   readonly waiting: Map<ReplicaId, Target>;
-  /** The members in `waiting` to which no connection attempt has failed yet. */
+  /** The members in `waiting` that the transport has not reported as unreachable yet. */
   readonly untried: Set<ReplicaId>;
   /** For an initial member that starts without data ("unproven"): the number of answers that it needs. */
   needed: number;

@@ -300,8 +300,8 @@ export class HostWatch {
   }
 
   /**
-   * Wakes all quiesced shards that this host shares with `host`, because `host` is silent, was restarted or was
-   * replaced.
+   * Wakes all quiesced shards that this host shares with `host`, for example because `host` is silent, was restarted
+   * or was replaced.
    */
   #wakeAll(host: KnownHost): void {
     for (const replica of host.followed.owners()) this.#wake(replica, true);

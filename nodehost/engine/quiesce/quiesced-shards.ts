@@ -103,9 +103,10 @@ export class QuiescedShardSet<T> {
   }
 
   /**
-   * Returns the replicas (owners) whose shards are in this set, but are missing from the other host's list `rows`. That
-   * list is the reply to the digest numbered `sequence`, and has only the groups in the bit mask `groups`. So shards in
-   * other groups are ignored, and so are shards that quiesced after that digest.
+   * Returns the replicas (owners) whose records in this set are missing from the other host's list `rows`, or have
+   * another term, leader or member there. That list is the reply to the digest numbered `sequence`, and has only the
+   * groups in the bit mask `groups`. So shards in other groups are ignored, and so are shards that quiesced after that
+   * digest.
    */
   missingFrom(rows: readonly QuiescentShardRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));
