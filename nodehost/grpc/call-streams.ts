@@ -302,8 +302,8 @@ class CallStream implements BlockStream {
   }
 
   /**
-   * Admits calls, or throws if they exceed the window or the memory limit. Even if it throws, the calls count as open
-   * until their answers are sent.
+   * Admits calls, or throws if they exceed twice the window, or the memory limit. Even if it throws, the calls count as
+   * open until their answers are sent.
    */
   #admit(calls: number, bytes: number, memory: CallMemoryAccount): void {
     this.#open += calls;

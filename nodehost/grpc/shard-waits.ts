@@ -1,8 +1,8 @@
 /**
  * Tells clients how long the calls of a shard currently wait on this host. A client sees only its own calls, so it
- * cannot tell a call that waits behind those of other clients from a call to a stuck replica. The client should switch
- * hosts only for a stuck replica. Repeating a merely queued call on another host would run it twice, and add to the
- * load that made it wait.
+ * cannot tell a call that waits behind those of other clients from a call to a stuck replica. The client must not
+ * switch hosts unless the replica is stuck. Repeating a merely queued call on another host would run it twice, and add
+ * to the load that made it wait.
  */
 import { GRACE_MS, SILENCE_MS } from "../../shared/client/port.js";
 import type { CallScheduler } from "../../shared/scheduling/call-slices.js";

@@ -53,7 +53,7 @@ export interface ServicesContext {
   readonly contacts: PeerConnectivityCheck;
   readonly takeDeployment: Parts["takeDeployment"];
   /**
-   * Resolves when the identity checks of the restarted replicas have ended: the peers have answered, or could not be
+   * Resolves when no restarted replica waits for its identity check any more: the peers have answered, or could not be
    * asked. A peer may know that this data directory is an old copy, or know a replica on another directory.
    */
   readonly asked: () => Promise<void>;
@@ -77,8 +77,8 @@ export interface Services {
  */
 const REGISTRY_PAGE_MS = 1_000;
 /**
- * How many replicas restart at a time when the host opens. Each restart waits for the disk and, after a crash, for the
- * child process that checks its file.
+ * How many replicas restart at a time when the host opens. A restart waits for the disk. After a crash, a replica that
+ * stores its state in LMDB also waits for the child process that checks its file.
  */
 const CONCURRENT_RESTARTS = 4;
 
