@@ -12,7 +12,7 @@ import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer
 const HANG_FACTOR = 20;
 /**
  * During the first slow append, at most this many leaderships are transferred as a trial of whether another host's disk
- * is really faster. The rest follow only if the trial confirms that, or if the append hangs.
+ * is really faster. The rest follow during the same append only if the trial confirms that, or if the append hangs.
  */
 const FIRST_TRIALS = 16;
 

@@ -106,7 +106,10 @@ export class RequestState {
   leaderTerm: Term = 0;
   /** @internal The proposal, kept while the request is pending if it may have to be submitted again. */
   resubmittable: QueuedProposal | undefined;
-  /** @internal True if the caller has made sure that the command adds no data. See `ProposalOptions`. */
+  /**
+   * @internal True if the caller has made sure that the command adds no data beyond a little bookkeeping. See
+   * `ProposalOptions`.
+   */
   onlyDeletes = false;
   /**
    * @internal If set, `completed` and `committed` of a refused request resolve only after this promise does. That keeps

@@ -347,8 +347,8 @@ export class Snapshotter {
   /**
    * Number of entries covered by this snapshot that stay in the log. By default that is `compactionOverhead`, but also
    * bounded by the entries' size in bytes. A member that is further behind than this bound gets the snapshot, which is
-   * cheaper than replaying the entries. The bound does not apply if the user has set `compactionOverhead`, or the replica
-   * has a log reader.
+   * cheaper than replaying the entries. The bound does not apply if the user has set `compactionOverhead`, if the
+   * replica has a log reader, or if `entryBytes` is 0, as it is for custom state machines.
    */
   #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;
