@@ -212,7 +212,7 @@ export async function* readObjectsWithSpool(
 
 /**
  * Yields the export records of one object. As in the export of a running shard, its main record includes the
- * collections that fit into one page together, and larger ones get records of their own.
+ * collections that fit into one page together. The rows of the other collections get records of their own.
  */
 function* recordsOf(
   stored: StoredObject,

@@ -259,8 +259,8 @@ export class DataChecks {
 }
 
 /**
- * True if the migration loses data: a field of `old` is empty in `next`, or is gone without a new field that could have
- * taken its value.
+ * True if the migration loses data: a non-empty field or array item of `old` is empty in `next`, or is gone without a
+ * new field that could have taken its value.
  */
 function drops(old: unknown, next: unknown): boolean {
   if (Array.isArray(old) && Array.isArray(next)) return old.some((item, at) => drops(item, next[at]));

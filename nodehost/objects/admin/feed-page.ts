@@ -139,8 +139,9 @@ export class FeedPage {
   }
 
   /**
-   * True if the page has no space for more collection rows. While this is false, even a page that `#isFull` accepts
-   * rows of the objects that it already has, because another page would have to repeat the states of those objects.
+   * True if the page has no space for more collection rows or timers. While this is false, even a page that `#isFull`
+   * accepts rows and timers of the objects that it already has, because another page would have to repeat the states of
+   * those objects.
    */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
