@@ -19,8 +19,8 @@ export interface HeartbeatFastPathPorts {
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**
-   * Called after the replica has handled input on the fast path: its deadline has changed, and its messages must be
-   * flushed.
+   * Called after the replica has handled a message or an expired deadline on the fast path: its deadline has changed,
+   * and its messages must be flushed.
    */
   settled(replica: Replica): void;
 }

@@ -291,8 +291,8 @@ export class LogAdmissionWindow {
 
   /** True if limiting must begin, given that entries stay in the log for `delayMs`. */
   #hasQueue(delayMs: number, timeoutMs: number): boolean {
-    // Also limit if the log's contents need half the timeout to process. Under a steep overload, the log would be far
-    // too long by the time that its oldest entry is late.
+    // Limit early if the delay indicates a queue and the log's contents need half the timeout to process. Under a steep
+    // overload, the log would be far too long by the time that its oldest entry is late.
     const contentsMs = this.#size / this.#bestPerMs;
     if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
     // If they need the whole timeout, less evidence is enough: on a shard that has been overloaded since its first

@@ -8,8 +8,9 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
 /**
- * When a snapshot transfer delays clients, it pauses after each full-size chunk. The pause is this many times the
- * clients' extra latency: 5 ms of extra latency cause a pause of 20 ms.
+ * When a snapshot transfer delays clients, it pauses after each chunk. The pause is this many times the amount by which
+ * the clients' latency exceeds the tolerated latency (client-delay.ts): an excess of 5 ms causes a pause of 20 ms. That
+ * applies to a full-size chunk; the pause after a smaller chunk is proportionally shorter.
  */
 const DELAY_REST = 4;
 /**

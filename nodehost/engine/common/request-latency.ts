@@ -20,7 +20,7 @@ export interface LatencyMeters {
   readonly sendSnapshot: Histogram;
 }
 
-/** Creates the latency histograms of a host. Every proposal latency is also reported to `clients`. */
+/** Creates the latency histograms of a host. Every sampled proposal latency is also reported to `clients`. */
 export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
   const propose = metrics.histogram(
     "drumline_propose_ms",

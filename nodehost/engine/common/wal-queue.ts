@@ -319,8 +319,8 @@ export class WalQueue {
   }
 
   /**
-   * Appends the batch to the log. `isRegular` is false for a batch without entries (`#writeSmall`), whose success does
-   * not show that the disk has free space.
+   * Appends the batch to the log. `isRegular` is false only for the batch from `#writeSmall`, which has no entries, so
+   * its success does not show that the disk has free space.
    */
   #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
