@@ -3,8 +3,8 @@ import type { ReplicaKey } from "./port.js";
 
 /**
  * How much the log can still accept while the disk is full. "ample": everything. "short": the host refuses new
- * proposals, so that terms, votes and entries in flight still fit. "none": the host also refuses entries from leaders
- * on other hosts.
+ * proposals, except deletions by replicated objects, so that terms, votes and entries in flight still fit. "none": the
+ * host refuses all new proposals, and also entries from leaders on other hosts.
  */
 export type LogSpaceState = "ample" | "short" | "none";
 
@@ -12,7 +12,7 @@ export type LogSpaceState = "ample" | "short" | "none";
 export interface ReportsLogSpace {
   /**
    * Returns how much the log can still accept. It must be cheap, because it is called for every proposal. A log without
-   * this method never runs out of space.
+   * this method is treated as if it always returned "ample".
    */
   room?(): LogSpaceState;
 }
@@ -37,8 +37,9 @@ export interface ShrinkableLog {
   /** Limits the length of new segments to `bytes`, unless a single append needs more. */
   limitSegments?(bytes: number): void;
   /**
-   * If the current segment is more than twice `segmentBytes` long, continues in a new, short segment. Also removes the
-   * files without live entries. Rejects with DL_ERR_DISK_FULL if there is no space to do that.
+   * If the current segment or the prepared next one is more than twice `segmentBytes` long, continues in a new, short
+   * segment. Also removes the files without live entries. Rejects with DL_ERR_DISK_FULL if there is no space to do
+   * that.
    */
   shrink?(segmentBytes: number): Promise<void>;
 }

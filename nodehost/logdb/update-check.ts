@@ -98,7 +98,10 @@ function checkCompact(plan: ProjectedLogState, update: LogUpdate, log: TermLooku
   return known;
 }
 
-/** Returns the term at `index` if the update itself has that entry. Its entries take precedence over stored entries. */
+/**
+ * Returns the term at `index` if the update itself has that entry, or resets the log to a snapshot at that index. The
+ * update's entries take precedence over stored entries, because they replace them.
+ */
 function termInUpdate(update: LogUpdate, index: Index): Term | undefined {
   for (const block of update.blocks ?? []) if (block.first <= index && index <= block.last) return block.term;
   const { snapshot } = update;

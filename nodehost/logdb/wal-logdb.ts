@@ -250,8 +250,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Call it when recovery has finished. From then on, the log writes a seal whenever it becomes idle: an empty frame
-   * which proves that the previous frame was durable (see `WalWriter.seal`).
+   * Call it when recovery has finished. From then on, the log writes a seal once it has been idle for `sealAfterMs`. A
+   * seal is an empty frame which proves that the previous frame was durable (see `WalWriter.seal`).
    */
   opened(): void {
     this.#idle();

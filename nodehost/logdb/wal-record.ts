@@ -271,7 +271,7 @@ function encodeBootstrap(record: BootstrapRecord): Uint8Array {
   return w.text(record.app).blob(new TextEncoder().encode(record.config)).finish();
 }
 
-/** Decodes a replica's bootstrap record, which says how the replica was first started. Throws MalformedError. */
+/** Decodes a replica's bootstrap record, which says how to start the replica. Throws MalformedError. */
 export function decodeBootstrap(bytes: Uint8Array): BootstrapRecord {
   const r = new ByteReader(bytes);
   const join = r.bool();
