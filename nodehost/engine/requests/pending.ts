@@ -63,7 +63,7 @@ export class PendingProposals {
     return this.#earliestMs;
   }
 
-  /** True if some pending command is kept for a retry: if the Raft core drops it, it will be submitted again. */
+  /** True if some pending command is kept for a retry: it may be submitted again if the Raft core drops it. */
   get hasResubmittable(): boolean {
     return this.#slots.some((request) => request?.resubmittable !== undefined);
   }

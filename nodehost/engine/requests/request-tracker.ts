@@ -271,7 +271,7 @@ export class RequestTracker implements RequestCounts {
 
   /**
    * The last check before the Raft core gets a proposal. Returns false if the proposal was rejected because its
-   * `leaderTerm` has ended, or must wait for a leadership transfer.
+   * `leaderTerm` has ended, or must wait for a leadership transfer or for earlier proposals that may be resubmitted.
    */
   #admit(proposal: QueuedProposal, mustWait: boolean): boolean {
     const { request, firstSequence, commands } = proposal;
