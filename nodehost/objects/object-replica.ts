@@ -165,7 +165,10 @@ export class ObjectReplica {
     return mayRun("command", this.#replica.machine);
   }
 
-  /** Describes the outgoing messages that are not delivered yet. See `OutboxSender.backlog`. */
+  /**
+   * Returns the reason why the outbox would not drain soon if the shard were frozen for a split, or undefined if it
+   * would. See `OutboxSender.backlog`.
+   */
   backlog(): string | undefined {
     return this.#parts.courier.backlog();
   }

@@ -1,8 +1,8 @@
 /**
  * Backpressure between objects. Messages that have failed, and messages whose command waits for capacity to send, do
  * not count against the budget of a shard's inbox, so that they block no other object. To bound their memory, the shard
- * "closes" the objects that have most of them: it accepts no new messages for them, and lists them in each delivery
- * receipt. On the sending shards, a call that sends to such an object then fails, and a task that does so waits.
+ * "closes" the objects that have most of them, by listing those objects in each delivery receipt. On the sending
+ * shards, a call that sends to such an object then fails, and a task that does so waits.
  *
  * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
