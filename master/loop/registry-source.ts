@@ -122,8 +122,9 @@ export class Registry {
   }
 
   /**
-   * Returns the shards of keyspaces whose records have changed. Watching the operations is not enough: a restored
-   * keyspace appears, is renamed and replaces a deleted keyspace without any operation.
+   * Returns the shards of keyspaces whose records have changed, except for keyspaces that are still being created.
+   * Watching the operations is not enough: a restored keyspace appears, is renamed and replaces a deleted keyspace
+   * without any operation.
    */
   #ofChangedKeyspaces(db: MasterView): ShardId[] {
     const now = new Set(db.keyspaces.values());

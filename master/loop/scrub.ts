@@ -262,9 +262,9 @@ export class Scrubber {
   }
 
   /**
-   * Polls one replica until it has verified its data. There is no time limit, because the host itself gives up if
-   * reading makes no progress. A member that cannot be reached at all gets no verdict about its data, just as it is
-   * left out of the comparison of hashes.
+   * Polls one replica until it has verified its data. There is no time limit while the replica answers, because the
+   * host itself gives up if reading makes no progress. A member that cannot be reached at all gets no verdict about its
+   * data, just as it is left out of the comparison of hashes.
    */
   async #awaitData(shardId: ShardId, { replicaId, hostId }: Member, index: Index): Promise<DataAnswer> {
     const { env, source } = this.#options;

@@ -38,8 +38,9 @@ const PROBE_INTERVAL_MS = 500;
 const MOVE_AFTER_PROBES = 3;
 /**
  * A master that receives reports from at most one machine switches to another NATS server after this many report
- * intervals. The hosts switch servers too. The wait is long enough for them to try the other servers first, and to find
- * this master before it switches.
+ * intervals, but not before `MOVE_AFTER_MS_MIN`. If only one machine is expected to report, the master switches only if
+ * no reports arrive at all. The hosts switch servers too. The wait is long enough for them to try the other servers
+ * first, and to find this master before it switches.
  */
 const MOVE_AFTER_INTERVALS = 6;
 const MOVE_AFTER_MS_MIN = 6_000;

@@ -15,7 +15,7 @@ const ASK_MS = 10_000;
  */
 const ASK_AGAIN_MS = 2_000;
 
-/** Tracks when the certificates of all masters expire, and their warnings about certificates and unprotected ports. */
+/** Tracks when the certificates of all masters expire, and their warnings about refused files and unprotected ports. */
 export class MasterCertificates {
   readonly #env: Env;
   readonly #peers: MasterPeers;
@@ -52,7 +52,7 @@ export class MasterCertificates {
     return () => void this.#ports.delete(warning);
   }
 
-  /** This master's warnings about certificate files that it has refused, and about unprotected ports. */
+  /** This master's warnings about certificate or token files that it has refused, and about unprotected ports. */
   get warnings(): string[] {
     const all = [this.#own?.refusal, ...[...this.#ports].map((warning) => warning())];
     return all.filter((warning) => warning !== undefined);
