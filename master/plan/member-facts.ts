@@ -219,9 +219,9 @@ function isWiped({ ctx, shard }: MemberFactsInput, { replicaId, hostId }: Member
 }
 
 /**
- * Returns the replica's problem with applying entries. A replica that cannot apply an entry reports "stuck" if it does
- * not know whether other voters have applied that entry, for example because it cannot ask them during an upgrade. If
- * the leader's report shows that the leader has applied the entry, the entry is not the cause. The replica is then at
+ * Returns the replica's problem with applying entries. A replica that cannot apply an entry reports "stuck" if it knows
+ * of no other voter that has applied that entry, for example because it cannot ask the voters during an upgrade. If the
+ * leader's report shows that the leader has applied the entry, the entry is not the cause. The replica is then at
  * fault, and counts as "stalled".
  */
 function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
