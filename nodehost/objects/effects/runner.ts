@@ -163,7 +163,10 @@ export class EffectRunner {
     return this.#holding.size;
   }
 
-  /** When the longest-waiting effect became due. Infinite unless effects wait for a slot here. */
+  /**
+   * When the longest-waiting effect became due. Infinite unless due effects wait here, for example for a concurrency
+   * slot, or because too many results have piled up.
+   */
   get oldestDueMs(): number {
     return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
   }

@@ -360,7 +360,8 @@ function sendKeepalive(response: ServerResponse): void {
 
 /**
  * Sends the error as the last event of the stream, after which an EventSource reconnects. The status is 200 despite the
- * error, because an EventSource never reconnects after any other status.
+ * error, because an EventSource never reconnects after any other status. If the response's write buffer is full, the
+ * connection is closed without this event.
  */
 function sendFailure(response: ServerResponse, json: string): void {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
