@@ -129,8 +129,8 @@ export class SplitCalls {
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
     // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. So a call that has a
-    // caller gets that prefix where possible. A watch that needs schemas cannot be sent with the prefix. Such a watch
-    // cannot have arrived with the prefix either, so its caller's name must have come from a certificate.
+    // caller gets that prefix where possible. A watch that needs schemas can have the prefix only if it comes from a
+    // browser client, which is handled above. Any other such watch has got its caller's name from a certificate.
     const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;

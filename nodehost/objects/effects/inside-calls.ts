@@ -145,8 +145,8 @@ export class EffectObjectCalls {
       return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
       if (!isOpError(error) || !ELSEWHERE.includes(error.code) || env.now() >= endMs) throw error;
-      // If the first try may have been applied, throw its error, because the second try's error could claim that the
-      // call had no effect.
+      // If both tries fail and the first may have been applied, throw the first error, because the second error could
+      // claim that the call had no effect.
       return await peers.call(call, { timeoutMs: leftMs(), signal }).catch((second: unknown) => {
         throw error.outcome === "unknown" ? error : second;
       });

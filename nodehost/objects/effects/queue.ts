@@ -16,7 +16,7 @@ interface TaskQueue {
   next: EffectTask[];
 }
 
-/** Decides which effects of the queue have a free concurrency slot, and starts them. */
+/** Decides which effects of the queue may start, for example because a slot is free, and starts them. */
 export interface EffectStarter {
   hasRoom(effect: string): boolean;
   objectHasRoom(effect: string, incarnation: number): boolean;
@@ -37,7 +37,7 @@ export class EffectQueue {
     return this.#later.size + this.#dueCount;
   }
 
-  /** True if effects are due, and wait for a free slot. */
+  /** True if effects are due, and wait until they may start, for example for a free concurrency slot. */
   get isWaiting(): boolean {
     return this.#dueCount > 0;
   }
@@ -60,7 +60,7 @@ export class EffectQueue {
     this.#later.push(task);
   }
 
-  /** Starts due effects round-robin, until none of them can get a slot. */
+  /** Starts due effects round-robin, until the `EffectStarter` allows none of the remaining ones to start. */
   serve(now: number, turns: EffectStarter): void {
     for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
       this.#later.pop();
