@@ -96,7 +96,7 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefi
   return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
 }
 
-/** Moves voters to hosts that fit the placement rules better, or that spread the shard over more failure domains. */
+/** Moves voters to hosts that fit the placement rules better, or that spread the shard better over failure domains. */
 function* improveSpread(
   ctx: PlanContext,
   recent: ReadonlyMap<ShardId, ShardMoveHistory>,

@@ -91,8 +91,8 @@ export class CpuLoads {
 }
 
 /**
- * Returns the shard's requests per second. It is 1 if the leader's host reports no load, so that all its shards count
- * the same.
+ * Returns the shard's requests per second, or 1 if the leader reports no load for this shard. So if a host does not
+ * measure loads, all its shards count the same.
  */
 export function shardRequestRate({ leader: { info } }: ShardLeadership): number {
   return info.load === undefined ? 1 : info.load.writesPerSecond + info.load.readsPerSecond;

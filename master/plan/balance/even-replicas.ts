@@ -21,7 +21,7 @@ import { factsIfMovable, mayMoveForBalance, type ShardMoveHistory, startMove } f
 
 /**
  * The search for one move tries at most `TARGETS_MAX` target hosts of each class (same labels, same zone, all others),
- * and `SHARDS_TRIED_MAX` shards per host.
+ * and `SHARDS_TRIED_MAX` shards for each target host.
  */
 const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
@@ -169,8 +169,8 @@ export class ReplicaBalancingRun {
   }
 
   /**
-   * Finds a movable shard whose move also evens out its group (its keyspace, or else its app) across the hosts. It
-   * begins with the group that is least even between the two hosts, relative to the group's size.
+   * Finds a movable shard, preferably one whose move also evens out its group (its keyspace, or else its app). The
+   * search begins with the group that is least even between the two hosts, relative to the group's size.
    */
   #findSpreadingCandidate(from: HostRecord, to: HostRecord): Candidate | undefined {
     const groups = [...this.#groupsOn(from.hostId)].map(([group, shardIds]) => {
@@ -232,8 +232,9 @@ export class ReplicaBalancingRun {
 }
 
 /**
- * True if the move does not worsen the shard's spread over failure domains. This cheap first check rules out most moves
- * between zones, without the cost of computing the shard's `ShardFacts`.
+ * True if `to` has no voter of the shard, and suits the shard at least as well as `from`, judged first by the placement
+ * rules and then by the spread over failure domains. This cheap first check rules out most moves between zones, without
+ * the cost of computing the shard's `ShardFacts`.
  */
 function keepsSpread(ctx: PlanContext, { spec, confirmed }: ShardRecord, from: HostId, to: HostId): boolean {
   const voters = [...(confirmed?.voters.values() ?? [])];
