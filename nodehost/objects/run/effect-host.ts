@@ -95,8 +95,9 @@ export class EffectHost {
   release(effect: string): void {
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
     this.#running -= 1;
-    // Wake first the shard that has gone longest without a slot for this effect. The order of `#waiters` is not enough:
-    // a shard that keeps getting slots for other effects is always last there, and would starve for this effect.
+    // If this effect has a `concurrency` limit, wake first the shard that has gone longest without a slot for it. The
+    // order of `#waiters` is not enough: a shard that keeps getting slots for other effects is always last there, and
+    // would starve for this effect.
     const turns = this.#turns.get(effect);
     const waiters = turns
       ? [...this.#waiters].sort((a, b) => (turns.get(a) ?? 0) - (turns.get(b) ?? 0))

@@ -602,7 +602,7 @@ export class Executor {
     const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
     // Propose an empty entry to advance the shard's time. Stored answers expire only through an entry, and if all
-    // commands are refused, no other entry comes.
+    // commands are refused, it may be long until another entry comes.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
   }

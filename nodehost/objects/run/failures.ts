@@ -49,8 +49,8 @@ export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
   /**
-   * The effects that have failed permanently in shards below feature level 4. The host remembers them here, because
-   * such shards cannot list them in their state.
+   * The effects without a `failed` handler that have failed permanently in shards below feature level 4. The host
+   * remembers them here, because such shards cannot list them in their state.
    */
   readonly #givenUp: EncodedFailure[] = [];
   readonly #onError: ErrorHandler | undefined;
