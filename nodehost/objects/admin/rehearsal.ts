@@ -164,8 +164,9 @@ export class Rehearsal {
   }
 
   /**
-   * Queues the check of a row or timer. The check is skipped if the row's or timer's object is not in `owners`. Then
-   * either another pass over the snapshot checks it, or it has no object anymore and waits to be removed.
+   * Queues the check of a row or timer. The check is skipped if the row's collection or the timer's object is not in
+   * `owners`. Then either another pass over the snapshot checks the item, or no object owns it, as with the rows of a
+   * cleared collection that wait to be removed.
    */
   #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
     const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;

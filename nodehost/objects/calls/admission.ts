@@ -31,8 +31,8 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
   readonly call: Given;
   readonly method: Method;
   /**
-   * False if `authorize` must still be called, on the state that the call uses. That is the case if it reads the
-   * object's state, or if it did not allow a retry of a command that was already applied.
+   * False if `authorize` must still be called, on the state that the call uses. That is the case if it declares
+   * the state parameter or reads the state, or if it did not allow a retry of a command that was already applied.
    */
   readonly isDecided: boolean;
 }
