@@ -51,8 +51,8 @@ export async function untilHostKnown({ master, host, signal }: StartupContext): 
     const { hosts, featureLevel, scheduler } = master.store.view();
     const record = hosts.get(host.hostId);
     const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
-    // A new leading master waits for reports from hosts (its warm-up). No other host exists, so that wait can end once
-    // this host has reported. If it ended earlier, the master would consider the host's shards lost.
+    // A new leading master waits for reports from hosts (its warm-up). No other host can report, so that wait can end
+    // once this host has reported. If it ended earlier, the master would consider the host's shards lost.
     if (isKnown && master.loop.view()?.detector.mode === "warming") {
       master.detector.endWarmUp();
       master.loop.poke();

@@ -8,8 +8,8 @@ import { type PlanView, silentMemberHosts } from "../plan/index.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
- * Probes the silent hosts of these shards' members, and resolves to a new view that includes the results. Rejects with
- * DL_ERR_NOT_LEADER.
+ * Probes the silent hosts of these shards' members, except for shards that have a leader. Resolves to a new view that
+ * includes the results. Rejects with DL_ERR_NOT_LEADER.
  */
 export async function probeSilentMemberHosts(
   { master, view }: AdminContext,
