@@ -94,7 +94,10 @@ async function backupsOfMasters({ admin, output }: Call, directory = ""): Promis
   return backups;
 }
 
-/** Lists the backups in a directory. A local directory is read directly; otherwise the masters are asked. */
+/**
+ * Lists the backups in a directory. A local directory is read directly. The masters are asked if no directory is given,
+ * or if it is an absolute path that does not exist on this machine.
+ */
 async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
   if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {

@@ -174,9 +174,9 @@ export async function checkSlotRangesRestorable({ admin }: Call, { original }: P
 }
 
 /**
- * Returns the app of the restored shards. Objects keep their storage kind (disk or memory) unless --storage is given,
- * even if the app changes. Shards without objects have no storage kind to change. If --shard selects such a shard,
- * --storage is an error. With --everything, --storage is ignored for such shards.
+ * Returns the app of the restored shards. Objects keep their storage kind (disk or memory) even if the app changes,
+ * unless --storage is given or --app ends with ":disk". Shards without objects have no storage kind to change. If
+ * --shard selects such a shard, --storage is an error. With --everything, --storage is ignored for such shards.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
   if (holdsObjects) return appNameForStorage(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));

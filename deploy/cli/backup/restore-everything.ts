@@ -136,8 +136,9 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
 }
 
 /**
- * Declares unreachable hosts lost. Then, if the masters were rebuilt from a backup, confirms that recovery, so that
- * they act again. Resolves to a description of what is still pending, or to undefined when both steps are done.
+ * Declares unreachable hosts lost. Then, if the masters were recovered from a backup or from a surviving master,
+ * confirms that recovery, so that they act again. Resolves to a description of what is still pending, or to undefined
+ * when both steps are done.
  */
 async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
   const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
@@ -202,8 +203,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<PreparedRestore>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // The dry run checks whether the restored keyspace fits on the hosts. If an empty keyspace, which is deleted later,
-    // still has the wanted name, the dry run uses a random name instead.
+    // The dry run checks whether the restored keyspace or shard fits on the hosts. If an empty keyspace, which is
+    // deleted later, still has the wanted name, the dry run uses a random name instead.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () =>
