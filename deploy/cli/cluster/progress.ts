@@ -20,7 +20,7 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
 /** The state of the deployment, as the leading master reports it. */
 export interface DeploymentFacts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
-  /** If a lost master is to be replaced, a sentence that says what the replacement waits for. */
+  /** Describes what the replacement or addition of a master is waiting for. Empty if nothing is pending. */
   readonly replacement?: string;
   readonly hosts: readonly Host[];
   readonly shards: readonly Shard[];
