@@ -3,7 +3,7 @@
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";
 
-/** A step of the local cluster has failed or timed out. The message is shown to the user. */
+/** A step of the local cluster or the demo has failed, timed out or was stopped. The message is shown to the user. */
 export class ClusterFailure extends Error {
   override readonly name = "ClusterFailure";
 }

@@ -43,8 +43,8 @@ interface Sink {
   /** Receives a batch. Returning false makes the feed start again at `cursor`. */
   add(batch: RecordBatch): boolean | Promise<boolean>;
   /**
-   * Called if the cursor has expired, so that changes are missing. If the sink lacks this method, an expired cursor
-   * ends the command.
+   * Called if the feed cannot continue from its cursor (DL_ERR_CURSOR_EXPIRED), for example because the cursor is too
+   * old or a shard was restored. If the sink lacks this method, that error ends the command.
    */
   onGap?(reason: string): void;
 }

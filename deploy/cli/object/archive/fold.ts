@@ -90,7 +90,7 @@ export class ArchiveExportBuilder {
    */
   addHistory(change: RecordChange, { isLater, isInLastBase }: ChangeRecency): void {
     const stamp = change.removed ? "" : `${change.revision} ${crc32(ownFields(change))}`;
-    // Record the deletion of a timer separately, because it does not change the object's revision.
+    // Record the deletion of a timer separately, because a timer can fire without changing the object's revision.
     const endsTimer = !change.removed && (change.timers?.deleted.length ?? 0) > 0;
     this.#entriesOf(change)(KIND.history, "", "", `${stamp}\t${JSON.stringify([isLater, isInLastBase, endsTimer])}`);
   }
