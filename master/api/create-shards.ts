@@ -250,7 +250,7 @@ function keyOf(key: string, n: number, count: number): string {
 }
 
 /**
- * Chooses the hosts for the replicas of a new shard. Throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or
+ * Chooses the hosts for the initial voters of a new shard. Throws DL_ERR_APP_UNKNOWN, DL_ERR_WARMING_UP or
  * DL_ERR_NOT_PLACEABLE.
  */
 export function chooseReplicaHosts(

@@ -108,8 +108,8 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
 
 /**
  * True if the shard should be examined for recovery. This includes shards for which no leader is reported, and which
- * have members on hosts that send no reports. If those hosts still answer direct probes, the shard has not lost its
- * quorum. It is examined nevertheless, so that the operator learns why it cannot be recovered.
+ * have members on hosts that send no reports. If probes show that those members still run, the shard has not lost
+ * its quorum. It is examined nevertheless, so that the operator learns why it cannot be recovered.
  */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;

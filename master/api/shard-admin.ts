@@ -235,7 +235,7 @@ function scrubProgress(master: Master) {
 }
 
 /**
- * Releases the replicas that a scrub has stopped (quarantined) because their states had diverged. Those that are still
+ * Releases the replicas that a scrub has quarantined because their states had diverged. Those that are still
  * members run again. Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined.
  */
 export async function releaseQuarantine(
