@@ -39,8 +39,8 @@ const ELECTION_TIMEOUT_MS = 500;
 const START_LIMIT_MS = 60_000;
 const WARM_WRITES_PER_SHARD = 25;
 /**
- * The clients keep writing until this many writes are acknowledged, so that a slow machine also has enough writes to
- * check.
+ * If fewer writes are acknowledged after the last repair, the clients keep writing for up to 30 s to reach this number,
+ * so that a slow machine also has enough writes to check.
  */
 const WRITES_MIN = 2_000;
 const NOT_MEASURED = -1;
