@@ -16,8 +16,9 @@ const fields = { instance: parent.instance };
 const lifecycle = new ProcessLifecycle(json);
 
 /**
- * Returns why this process is not ready, or "". The machine runs several host processes, called instances. The first
- * instance also reports the others that are not ready, because health checks of a machine usually ask only one port.
+ * Returns why this process is not ready even if its own host is, or "". The machine runs several host processes, called
+ * instances. The first instance also reports the others that are not ready, because health checks of a machine usually
+ * ask only one port.
  */
 function notReady(): string {
   const others = parent.notReady.filter((instance) => instance !== parent.instance);

@@ -49,7 +49,8 @@ export function loopbackWarning(host: string, address: string): string {
 /**
  * Returns the settings, possibly with `listenHost` changed to all interfaces. That is needed if this machine's name
  * resolves to a loopback address, and a master or NATS server is on another machine. It is done only if it is safe,
- * that is, if the ports require a certificate. Such a name is logged in any case, unless `listenHost` is already set.
+ * that is, if the ports require a certificate. Such a name is logged in any case, unless it is `localhost` or
+ * `listenHost` is already set.
  */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,

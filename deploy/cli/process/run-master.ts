@@ -61,8 +61,8 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
       new Access({ tls: mutualTls }),
       { spareAddress },
     );
-  // `decideMasterStart` is called below only as a check: it throws if this directory must not become a master. It runs
-  // before anything is created, so such a directory stays empty.
+  // `decideMasterStart` is called below only as a check: it throws if an empty directory must not become a master. It
+  // runs before anything is created, so such a directory stays empty.
   const identity = await readIdentity(createRealFiles(), values.data);
   const isSpare = identity === undefined && spares.includes(raftAddress);
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
