@@ -1,7 +1,7 @@
 /**
- * Runs the backups of the leading master. A backup continues even if its caller disconnects, and only one backup runs
- * at a time. The master remembers the latest backups in memory. The durable records are in the backups' directories and
- * in shard 0 (backup-results.ts).
+ * Runs the backups of the leading master. A backup into a directory continues even if its caller disconnects, whereas a
+ * download then fails. Only one backup runs at a time. The master remembers the latest backups in memory. The durable
+ * records are in the backups' directories and in shard 0 (backup-results.ts).
  */
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";

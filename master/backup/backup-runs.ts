@@ -223,8 +223,8 @@ export interface JustMadeBackup {
 }
 
 /**
- * A stored backup that counts towards the number of backups to keep, and that may be removed if it is too old. Several
- * masters may store a backup with the same name.
+ * A stored backup that counts towards the number of backups to keep, and that may be removed once enough newer backups
+ * exist. Several masters may store a backup with the same name.
  */
 export interface PrunableBackup {
   readonly name: string;

@@ -1,7 +1,8 @@
 /**
  * The commands for admin requests: drain hosts, acknowledge the loss of hosts, pause the scheduler, cancel an
  * operation, and hold a shard. Their `reason` includes who made the request, and appears in the event log.
- * update-operator.ts applies them.
+ * The masters also propose `acknowledgeLoss` on their own, when a host has been silent for a long time or reports
+ * again. update-operator.ts applies the commands.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
