@@ -1,7 +1,8 @@
 /**
  * The commands that finish a recovery of the masters from a backup. The rebuilt shard 0 does not know the shards that
- * were created after the backup, so it adopts them: it records them as their replicas report them. An operator then
- * confirms the new lineage of shard 0, and the masters resume planning. update-recovery.ts applies these commands.
+ * were created after the backup. When an operator confirms the recovery, shard 0 first adopts these shards: it records
+ * them as their replicas report them. It then records its new lineage as confirmed, and the masters resume planning.
+ * update-recovery.ts applies these commands.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";

@@ -67,7 +67,10 @@ export function isRestoring(shard: Pick<ShardRecord, "clientKey"> | undefined): 
   return shard?.clientKey.startsWith(RESTORING) === true;
 }
 
-/** Returns whether the restore of a keyspace is in progress or complete; "" for an ordinary keyspace. */
+/**
+ * Returns "restoring" if the restore of the keyspace is in progress or was interrupted, "restored" if it is complete,
+ * and "" for an ordinary keyspace.
+ */
 export function keyspaceRestoreStateOf(
   { isCopy, ranges }: KeyspaceRecord,
   shards: ReadonlyTable<ShardId, ShardRecord>,

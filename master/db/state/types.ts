@@ -107,8 +107,8 @@ export interface ShardRecord {
   readonly operationId: number;
   readonly createdAtMs: number;
   /**
-   * The end of an operator's hold, during which the masters do not change the shard but still report its problems. 0 if
-   * the shard is not on hold.
+   * The end of an operator's hold, during which the masters do not change the shard but still report its problems. Some
+   * operations are exempt (`continuesWhileHeld` in master/plan/shard-rules.ts). 0 if the shard is not on hold.
    */
   readonly holdUntilMs: number;
   readonly holdReason: string;
@@ -128,7 +128,8 @@ export interface Quarantine {
 }
 
 /**
- * Whether the scheduler is paused. While it is, the masters only restart replicas in place, and change nothing else.
+ * Whether the scheduler is paused. While it is, the masters make no changes, except that they restart replicas in place
+ * and continue open splits, recoveries and restores.
  */
 export interface SchedulerPauseState {
   readonly paused: boolean;
