@@ -64,8 +64,9 @@ export class TrackedHost {
   /** The effective time at which the host became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
   /**
-   * True if the host has reported, and has not been found silent since. The detector can restart the host's silence
-   * timeout without a report (`restartTtl`), which does not change this flag.
+   * True if the host has reported, and has not been found silent since. The flag survives a restart of the silence
+   * timeout, unless the host had already been silent for more than `disconnectedMs`. In that case the detector clears
+   * the flag just before it calls `restartTtl`.
    */
   reporting = false;
   /**
@@ -239,8 +240,8 @@ export class TrackedHost {
     // After an announced stop, the host's peers need a moment to reconnect, which must not count as an outage.
     if (this.stopping) this.expectedFromMs = nowMs + this.#timing.suspectMs;
     else if (!restarted) this.failureHistory.noteReport(nowMs - this.reportedMs, nowMs);
-    // A restart without an announced stop is a crash, unless the host is in maintenance, or this master could not
-    // receive reports for a while and may have missed the announcement.
+    // A restart without an announced stop is a crash, unless the host is in maintenance or its timeout was restarted.
+    // For example, this master may have missed the announcement because it could not receive reports for a while.
     else if (this.heard && !this.inMaintenance) this.failureHistory.recordCrash(this.reportedMs, nowMs);
   }
 
