@@ -1,6 +1,7 @@
 /**
  * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
- * early. progress.ts decides when such a member is replaced, or when the attempt to add it is abandoned.
+ * early. progress.ts decides when such a member counts as stalled or too slow. The member can then be replaced, or the
+ * attempt to add it can be abandoned.
  */
 
 import { pluralize } from "../../../shared/text/count.js";
