@@ -2,9 +2,9 @@
  * Runs the rules for the shards of one planning pass, and collects the results.
  *
  * After a host failure or a drain, thousands of shards only wait: for a repair limit, a timeout or a free host. Passes
- * skip such a shard, and keep its status and its timers. It is checked again when one of its inputs changes, when it
- * reaches the front of the repair queue, and otherwise in rotation. So the cost of a pass depends on the operations
- * that can advance, and not on the length of the queue.
+ * skip such a shard, and keep its status and its timers. It is checked again when one of its inputs changes, when the
+ * repair limits may allow its queued operation to open, and otherwise in rotation. So the cost of a pass depends mainly
+ * on the operations that can advance.
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */

@@ -135,7 +135,8 @@ function keepsUp(
 ): boolean {
   if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
   // Under heavy writes a healthy member is always many entries behind, but never for long. So judge an established
-  // member by time: its leader reports `behindMs` only if it has been behind for unusually long.
+  // member by time: its leader reports `behindMs` if it has been behind for unusually long, or if it had acknowledged
+  // no entries when its lag began.
   if (step === undefined) return reported.behindMs === undefined;
   // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
   // reported only occasionally.

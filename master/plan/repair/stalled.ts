@@ -34,8 +34,9 @@ export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
 }
 
 /**
- * Returns a `Wait` (an explanation for the status) that tells the operator after how long a stalled or slow member will
- * be replaced. The result is empty if there is no such member, or if it is already being replaced.
+ * Returns a `Wait` (an explanation for the status) that tells the operator after how long a member with a `trouble`
+ * has to leave. The result is empty if there is no such member. A member does not count if it is "stuck", if it keeps
+ * serving despite damaged data, or if it already has to leave.
  */
 export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
