@@ -43,7 +43,7 @@ export class DirtyShards {
   readonly #sweep: number;
   #swept: ShardId = 0;
   /**
-   * The shards for which the last plan had no action, because they are waiting for something. Pass it to the planner as
+   * The waiting shards of the last plan that the next pass may skip (shard-checks.ts). Pass them to the planner as
    * `PlanView.waiting`.
    */
   waiting: Plan["waiting"];

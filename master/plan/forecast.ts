@@ -114,7 +114,7 @@ function whyFixed(facts: ShardFacts): string | undefined {
 interface Placing {
   readonly ctx: PlanContext;
   readonly held: ShardWithMembers;
-  /** The hosts of the remaining voters. A repair would avoid their machines and zones. */
+  /** The hosts of the voters and witnesses that are not lost. A repair spreads a new member away from these hosts. */
   readonly voting: readonly HostId[];
   readonly found: Found;
 }

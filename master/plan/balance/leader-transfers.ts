@@ -23,8 +23,8 @@ import type { Wait } from "../waits.js";
 import { isHostFaster } from "./slow-hosts.js";
 
 /**
- * Some steps of an operation want the leadership to move before they run. They wait for the transfer for at most
- * `TRANSFER_RETRIES` × `retryMs`.
+ * Some steps, such as removing the leader's replica or stopping it for a quarantine, want the leadership to move before
+ * they run. They wait for the transfer for at most `TRANSFER_RETRIES` × `retryMs`.
  */
 const TRANSFER_RETRIES = 4;
 

@@ -31,7 +31,7 @@ const OBSTACLES_MAX = 3;
 /** The replica moves that free space on nearly full hosts. */
 export interface FullHostReliefPlan {
   readonly actions: PlannedAction[];
-  /** For each nearly full host that no replica is leaving, the reasons why none can move away. */
+  /** The nearly full hosts whose relief is blocked, each with the reasons why no replica can move away. */
   readonly unrelieved: Map<HostId, readonly ReliefObstacle[]>;
 }
 
