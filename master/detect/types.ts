@@ -127,7 +127,7 @@ export interface HostView {
  * - standby: it is not the leader.
  * - warming, observer: it plans no changes. `DetectorView.reasons` says why.
  * - braked: it runs only a few repairs at a time, because many hosts are silent.
- * - normal: it is not restricted.
+ * - normal: it runs repairs at the full rate, except those that `DetectorView.reasons` suspends.
  */
 export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observer";
 

@@ -25,8 +25,8 @@ export class EventDetector {
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
   /**
-   * What the last cycle found: the ids of shards with a lagging replica, and `shardId.replicaId` for each damaged
-   * replica.
+   * What the last cycle found: the ids of shards with a replica that does not apply entries in time, and
+   * `shardId.replicaId` for each damaged replica.
    */
   #troubled = new Set<string>();
   #mode: DetectorMode | undefined;

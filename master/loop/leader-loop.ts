@@ -321,7 +321,7 @@ export class LeaderLoop {
   }
 
   /**
-   * Checks how well the replicas of each shard are spread over failure domains. The first check of all shards takes a
+   * Checks how well the voters of each shard are spread over failure domains. The first check of all shards takes a
    * second in a large deployment, so it runs in the background and no plan waits for it.
    */
   #watchSpread({ db }: PlanView): void {
@@ -435,9 +435,9 @@ export class LeaderLoop {
   }
 
   /**
-   * Proposes the plan's commands and `news` to shard 0, and returns their number. `news` are the commands derived from
-   * this cycle's events. If shard 0 rejects a command, the state of shard 0 has changed since planning, and the next
-   * cycle takes that into account.
+   * Proposes the plan's commands and `news` to shard 0, and returns their number. `news` are the commands that record
+   * this cycle's events and lost hosts. If shard 0 rejects a command, the state of shard 0 has changed since planning,
+   * and the next cycle takes that into account.
    */
   async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
     const { store, env } = this.#options;
