@@ -111,7 +111,7 @@ export class FailureDetector {
       tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
-    // An operator has given up on some silent hosts, so they no longer count towards a large outage, which suspends
+    // Some silent hosts were recorded as lost or removed, so they no longer count towards a large outage, which stops
     // repairs. End the outage, so that the next tick decides again from the remaining silent hosts.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
@@ -132,7 +132,7 @@ export class FailureDetector {
   /**
    * Records how many shards have a known leader in current reports. A new leading master first waits for reports (its
    * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when most shards have a known leader, and either
-   * most hosts have reported or only one machine is missing.
+   * most hosts have reported or only one machine is missing. `endWarmUp` skips these conditions.
    *
    * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
    * before `warmUpMs` has passed. It is false for masters that were restored from a backup.
@@ -480,7 +480,8 @@ export class FailureDetector {
   }
 
   /**
-   * True if the host's replicas are not replaced for now, because its whole zone or many other hosts are failing too.
+   * True if the host's zone has failed (zones.ts), or if the host fails in the same way as many others (failing.ts).
+   * Such a host is not reported as failing, so that its replicas stay in place.
    */
   #isHeld(host: TrackedHost): boolean {
     return this.#isZoneHeld(host) || this.#failingAlike.includes(host.hostId);

@@ -4,7 +4,7 @@
  *
  * Invariants: silence on NATS is not a failure, and neither is an announced stop or a maintenance. While many hosts
  * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
- * Then no host is marked as failing, and afterwards each starts with a clean record.
+ * Then no host is marked as failing, and these failures cannot mark a host as failing later either.
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
