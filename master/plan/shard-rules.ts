@@ -38,7 +38,10 @@ export interface ShardCheckResult {
   readonly restarts: readonly PlannedAction[];
   readonly continues: readonly PlannedAction[];
   readonly zombies: readonly PlannedAction[];
-  /** The actions that move leaders off hosts that are taken out of use, and that stop quarantined replicas. */
+  /**
+   * The actions that move leaders off hosts that are taken out of use or keep failing, and that stop quarantined
+   * replicas.
+   */
   readonly leaderMoves: readonly PlannedAction[];
   readonly wantedOperation: WantedOperation | undefined;
 }
@@ -175,8 +178,8 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
 }
 
 /**
- * Returns the membership to record in shard 0, if a current report of a leader has a newer one. An existing confirmed
- * membership advances only in this way, and never goes back (simulator invariant M6).
+ * Returns the membership to record in shard 0, if a current report of a leader has a newer one. Apart from a recovery,
+ * an existing confirmed membership advances only in this way. It never goes back (simulator invariant M6).
  */
 function toConfirm(
   ctx: PlanContext,

@@ -256,7 +256,8 @@ export interface Plan {
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
   /**
-   * The number of shards that are not healthy. `unavailableShards` counts those of them without a leader or a quorum.
+   * The number of shards that are not healthy. `unavailableShards` counts those of them that serve no requests (see
+   * `ShardStatus.unavailable`).
    */
   readonly unhealthyShards: number;
   readonly unavailableShards: number;
@@ -271,8 +272,8 @@ export interface Plan {
    */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
-   * `shards` is the number of existing shards, and `led` counts those that have a leader in a current report. Both are
-   * passed to `FailureDetector.onCoverage`.
+   * `shards` is the number of existing shards, and `led` counts those that have a leader in a current report, or whose
+   * leader's report is not worth waiting for (shard-checks.ts). Both are passed to `FailureDetector.onCoverage`.
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

@@ -3,7 +3,8 @@
  *
  * Shards are never merged, so the policy must converge, and must not react to temporary conditions:
  * - It uses the number of hosts and the sizes, never the load. The load may come from one key, which no split divides.
- * - A backlog of tasks and stored answers make a split's pause longer, but are no reason for a split.
+ * - The bytes of tasks, messages and stored answers (`workBytes`) make a split's pause longer, but are no reason for a
+ *   split.
  * - A host counts only when it has been up for `calmMs`.
  * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
  *

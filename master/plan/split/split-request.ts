@@ -66,7 +66,10 @@ export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
   readonly against: string;
 }
 
-/** Returns an obstacle that applies to every shard of the keyspace and does not go away by waiting, if there is one. */
+/**
+ * Returns an obstacle that rules out splitting any shard of the keyspace, if there is one: the feature level is too
+ * low, or the keyspace is of a kind that cannot be split.
+ */
 export function keyspaceObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,

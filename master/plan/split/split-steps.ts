@@ -288,7 +288,7 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
 /**
  * Handles a shard whose reported split phase differs from what shard 0 says. There are three cases:
  * - The shard is a child whose split was just published, and it has yet to thaw (begin to serve).
- * - The shard was recovered from a lost quorum, and thereby lost a freeze, thaw or retire command.
+ * - The shard was recovered from a lost quorum, and thereby lost a thaw or retire command.
  * - The masters were recovered, from a surviving master or a backup, and thereby lost the record of the shard's split.
  */
 function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
