@@ -45,7 +45,7 @@ export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
 }
 
 /**
- * Returns the object's expiry if it is due, otherwise undefined. A keyspace that was restored from a backup is paused
+ * Returns the object's expiry if it is due, otherwise undefined. A keyspace that `restore --as` creates is paused
  * until an operator resumes it. Nothing expires meanwhile, because such a keyspace exists to be read.
  */
 export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined, now: number): Expiry | undefined {
