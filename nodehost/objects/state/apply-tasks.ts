@@ -4,7 +4,7 @@
  * Invariants:
  * - A timer, an effect and a reply belong to one incarnation of their object, and end with it. An object that is
  *   removed and created again is a new incarnation (stored-object.ts).
- * - A timer is either a row in the table of timers or, once it has fired, a task. It is never both.
+ * - A timer is either a row in the table of rows (timer-rows.ts) or, once it has fired, a task. It is never both.
  * - An effect becomes its result in one step, so it has at most one result.
  * - A replica claims an attempt of an effect before it runs the attempt, so the count of attempts includes those whose
  *   host has died. Attempts that a planned stop has requeued keep their numbers, and are counted separately.
