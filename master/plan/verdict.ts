@@ -118,7 +118,8 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
 
 /**
  * Infers whether a replica refuses writes, for a host of an older version that only reports whether its disk or heap is
- * full. With these versions, a full heap on any member except a witness stops the shard.
+ * full. With these versions, a full heap on any member except a witness makes a `kv` or in-memory object shard refuse
+ * all writes except deletions.
  */
 function guessedRefusal(
   { fullHosts }: PlanContext,

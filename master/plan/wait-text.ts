@@ -236,7 +236,7 @@ export function shortageText({ placed, voters, waits }: HostShortage): string {
   return `${placed} of ${pluralize(voters, "voter")} placed; ${waitsText(waits)}`;
 }
 
-/** Describes why hosts cannot take a replica. Each text follows a number of hosts, as in "3 not admitted". */
+/** Describes why hosts cannot take a replica. Each text follows a host count ("3 not admitted") or "HOST is". */
 const hostObstacleText = renderer<HostObstacle>({
   taken: "already hold a replica or its data",
   notAdmitted: "not admitted",

@@ -57,8 +57,8 @@ export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obst
 /** The reason for waiting when an operator has suspended the automatic changes to a shard (`shard hold`). */
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
- * A wait because a membership change would endanger the quorum. If the change needs a new operation, `blocked` says
- * what that operation would do. It is undefined if the change is a step of an operation that is already in progress.
+ * A wait because a membership change would endanger the quorum. If a repair cannot open an operation for this reason,
+ * `blocked` says what that operation would do. Otherwise it is undefined, for example for a step of an open operation.
  */
 export type QuorumGuardWait = Case<
   "quorumGuard",

@@ -1,4 +1,4 @@
-/** The planner's latest input and result, from which the leading master answers admin requests. */
+/** The current view of the deployment and the latest plan, from which the leading master answers admin requests. */
 import type { Plan, PlanView } from "../plan/index.js";
 
 export interface LeaderState {
