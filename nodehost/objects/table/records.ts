@@ -21,7 +21,7 @@ const NAME_BYTES = 1_800;
 const DIGEST_BYTES = 16;
 const HEAD_BYTES = 8;
 /**
- * Up to this size, bytes are decoded in a JavaScript loop, which is faster than a native call. V8 keeps such a small
+ * Up to this size, ASCII is decoded in a JavaScript loop, which is faster than a native call. V8 keeps such a small
  * buffer in its heap, and a native call would first have to move it out.
  */
 const SHORT_BYTES = 64;

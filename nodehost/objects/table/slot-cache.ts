@@ -44,7 +44,7 @@ const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 /** `tidy` visits every slot once in this many calls, and evicts at most this many bytes per call. */
 const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
-/** A cache entry ("slot"): the decoded value of one key of a table. */
+/** A cache entry ("slot") for one key of a table. It holds the decoded value, or records that the key is absent. */
 export abstract class CachedSlot {
   abstract readonly key: string;
   /** The number of recent accesses. The table increments it, and the cache resets it. */
