@@ -15,7 +15,8 @@ export interface Provenance {
   readonly version: number;
   /**
    * The seed for the work that this task creates (run/work-ids.ts). It determines the ids of the task's effects, and
-   * the seeds of its timers, alarms and messages. If it is "", those ids and seeds are random.
+   * the seeds of its timers, alarms and messages. If it is "", those ids and seeds are random. The exception is an
+   * effect's `done` or `failed` handler, which ignores this field and uses the effect's id as its seed.
    */
   readonly seed: string;
 }

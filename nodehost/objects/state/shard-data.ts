@@ -98,8 +98,8 @@ export interface LegacyIndexState extends IndexDeclaration {
   /** The number of objects that the index build has processed. */
   readonly filled: number;
   /**
-   * The number of objects that the build has left out because an index function or `migrate` threw, and the first such
-   * error.
+   * The number of objects that the build has left out, for example because an index function or `migrate` threw or an
+   * index value was invalid, and the first such error.
    */
   readonly failed: number;
   readonly error: string;
