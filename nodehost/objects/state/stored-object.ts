@@ -98,7 +98,10 @@ export interface CollectionHead {
   readonly born: number;
   /** Number of rows. */
   readonly size: number;
-  /** The highest number that was used as a key, rounded down. `append` continues above it. */
+  /**
+   * The highest number that was used as a key, rounded down, and at least 0. `append` continues above it. Keys above
+   * `Number.MAX_SAFE_INTEGER` do not count.
+   */
   readonly last: number;
 }
 

@@ -123,8 +123,8 @@ export type Envelope = PlainMessage | Ask | Reply;
 export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 
 /**
- * The fields that only some kinds of tasks have, all in one type. Code that copies a task copies all of these fields,
- * so that several kinds of tasks get the same hidden class in V8.
+ * The fields that only some kinds of tasks have, all in one type. `taskOf` (task-store.ts) copies all of these fields
+ * for every kind except plain messages and alarms, so that those other kinds share one hidden class in V8.
  */
 export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
