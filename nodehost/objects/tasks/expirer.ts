@@ -202,7 +202,7 @@ export class Expirer {
     this.onChanged(task);
   }
 
-  /** For each expired object that calls are waiting for, yields its effects that have not started yet. */
+  /** For each expired object that calls are waiting for, yields its overdue effects that have not started yet. */
   *calledEffects(): Iterable<EffectTask> {
     for (const { incarnation } of this.#called) {
       for (const id of this.#effects.idsOf(incarnation)) {

@@ -24,9 +24,9 @@ import { isMessage } from "../state/task-store.js";
 const CLOSED_CACHE_MS = 500;
 /**
  * The shard refuses all deliveries once its backlog exceeds this multiple of its budget for failed messages. The
- * backlog consists of the messages that have failed, and those that wait because their object has no capacity to send
- * or has expired. This backstop is needed because senders learn late that an object accepts no more messages, and
- * senders of version 0.2 never learn it.
+ * backlog consists of the messages that have failed, and those that wait because their object has no capacity to send,
+ * their object has expired, or the host is full. This backstop is needed because senders learn late that an object
+ * accepts no more messages, and senders of version 0.2 never learn it.
  */
 const BACKLOG_FACTOR = 3;
 
@@ -81,8 +81,8 @@ export class Inbox {
     if (env.now() < this.#closedUntilMs) return this.#closed;
     const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
     const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
-    // Above the budget, only the messages of callers are stopped. Above twice the budget, tasks that add to the backlog
-    // are stopped too, such as a message that sends itself twice.
+    // If the waiting messages exceed their budget, only the messages of callers are stopped. Above twice that budget,
+    // tasks that add to the backlog are stopped too, such as a message that sends itself twice.
     const stops = waitingBytes > 2 * waitingMax ? SenderKind.GrowingTask : SenderKind.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
     this.#closed = [

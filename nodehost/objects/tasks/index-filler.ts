@@ -121,7 +121,8 @@ export class IndexBuilder {
 
   /**
    * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
-   * together, and never by an older version than the highest one that has written a state of the type.
+   * together, and never by an older version than the highest one that has written a state of the type or declared its
+   * indexes.
    */
   #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;

@@ -41,7 +41,7 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
 
 /**
  * Handles the `attempts` operation, which brings a child shard the claims and reports of effect attempts that began on
- * its parent. It runs after a linearizable read barrier.
+ * its parent or an earlier ancestor. It runs after a linearizable read barrier.
  */
 export async function handleInheritedAttempts(
   entry: Uint8Array,

@@ -25,7 +25,7 @@ interface Wait {
   endMs: number;
   /**
    * True once `effects` also includes the effects that earlier runners have started. Any effect that appears after that
-   * is a follow-up, which a `done` or `failed` handler has started.
+   * is a follow-up of these effects, for example one that a `done` or `failed` handler has started.
    */
   isComplete: boolean;
 }
@@ -59,8 +59,8 @@ export class OverdueEffects {
   }
 
   /**
-   * Must be called when an effect has ended. If the object has expired, its deadline keeps running for the follow-up
-   * effects, which the effect's `done` or `failed` handler may start.
+   * Must be called when an effect or its result is gone. If the object has expired, its deadline keeps running for the
+   * follow-up effects, which the effect's `done` or `failed` handler may start.
    */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
@@ -126,7 +126,10 @@ export class OverdueEffects {
     return found;
   }
 
-  /** True if the effect is in its first attempt, for which the expiry waits even after the deadline. */
+  /**
+   * True if the task is an overdue effect whose first attempt has not ended, so that the expiry waits for it even after
+   * the deadline. False for a follow-up effect.
+   */
   isInFirstAttempt(task: Task): boolean {
     return isEffect(task) && task.failures === 0 && this.#waits.get(task.incarnation)?.effects.has(task.id) === true;
   }

@@ -237,8 +237,8 @@ export class Scheduler {
 
   /**
    * True if the task must not run now. That is the case if an import has suspended the task, if `Expirer.isSuspended`
-   * applies to it, or if its object has expired. It is also the case if the object's tasks are waiting for the capacity
-   * to send messages.
+   * applies to it, or if its object has expired. It is also the case if the object's tasks are waiting for capacity,
+   * either to send messages or to store data.
    */
   #setAside(task: Task, now: number): boolean {
     const { expirer, waiting } = this.#parts;
