@@ -32,9 +32,10 @@ const ROUND_MS = 1_000;
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
- * When the host of the last replica with the old type versions closes, that replica keeps running commands for this
- * long. Then it withdraws its announcement, and so lets the new version take over. The delay matters if all hosts are
- * being stopped, for example to roll back: the hosts with the new version are gone by then, so they migrate no states.
+ * When the host of the last replica with the old type versions closes, that replica keeps running commands for at least
+ * this long. Once the host's effects have also ended, it withdraws its announcement, and so lets the new version take
+ * over. The delay matters if all hosts are being stopped, for example to roll back: the hosts with the new version are
+ * gone by then, so they migrate no states.
  */
 const LINGER_MS = 2_000;
 /**
