@@ -213,7 +213,7 @@ export class Rsm implements ReplicaStateMachine {
       try {
         const found = machine.lookup(query);
         // Copy the answer, because it is sent later, and it may be a view of state that changes meanwhile. Only
-        // built-in state machines have `partialUpdate`, and they return no such views.
+        // built-in state machines and the proxy for a worker thread have `partialUpdate`, and they return no such view.
         const answer = machine.partialUpdate === undefined ? copyAnswer(found) : found;
         return kind === "onDisk" && answer instanceof Promise ? answer.catch((error) => this.#rethrow(error)) : answer;
       } catch (error) {
@@ -417,8 +417,9 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Wraps a snapshot sink so that it yields to other work after each write. It is not used for state machines of the
-   * kind "memory": their updates wait until the snapshot ends, so yielding would make them wait longer.
+   * Wraps a snapshot sink so that a write yields to other work unless the current time slice has time left. It is not
+   * used for state machines of the kind "memory": their updates wait until the snapshot ends, so yielding would make
+   * them wait longer.
    */
   #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
     const { slicer } = this.#options;
