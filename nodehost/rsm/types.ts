@@ -94,8 +94,8 @@ export interface RsmOptions {
   /** Compression of the snapshots that this replica writes. Default "none". */
   readonly snapshotCompression?: Compression;
   /**
-   * Limits of the session table. They must be equal on all replicas, because they decide which sessions are evicted.
-   * Default: the limits in shared/limits.ts.
+   * Limits of the session table. They must be equal on all replicas, because they decide which sessions and results are
+   * evicted. Default: the limits in shared/limits.ts.
    */
   readonly sessionLimits?: Partial<SessionLimits>;
 }
@@ -220,7 +220,10 @@ export interface ReplicaStateMachine {
    * `isUrgent` if callers are waiting for the end of the stream.
    */
   streamSnapshot(signal: AbortSignal, isUrgent?: boolean): Promise<SnapshotStream>;
-  /** Resolves when `lookup` of this query will not wait for the disk. Undefined if the data is probably cached. */
+  /**
+   * Resolves when `lookup` of this query will not wait for the disk. Undefined if there is nothing to prefetch, for
+   * example because the state is in memory or the data is probably cached.
+   */
   prefetch?(query: unknown): Promise<unknown> | undefined;
   /** True while the data of an on-disk state machine waits for its check after a crash. */
   readonly isUnchecked?: boolean;
