@@ -264,9 +264,11 @@ export interface Output {
 
 /**
  * The liveness of another member's host:
- * - `watching`: it has responded during the last election timeout, and monitors this host for the quiesced shards.
- * - `heard`: it has responded during that time, but does not monitor this host.
- * - `silent`: it has not responded during that time, or the member's host is not known.
+ * - `watching`: it was heard from during the last election timeout, and monitors this host for the quiesced shards.
+ * - `heard`: it was heard from during that time, but does not monitor this host.
+ * - `silent`: it was not heard from during that time, or the member's host is not known.
+ *
+ * The end of a stall of this process counts as hearing from every known host.
  */
 export type MemberHostLiveness = "watching" | "heard" | "silent";
 

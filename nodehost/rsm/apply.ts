@@ -227,8 +227,8 @@ export class Applier {
   }
 
   /**
-   * Fails the replica because its state machine's data comes from another log. The evidence is the index that `open`
-   * returned: in this log, the entry at that index is one that is never passed to a state machine.
+   * Fails the replica because its state machine's data comes from another log. The evidence is the index at which the
+   * state machine was opened or recovered: in this log, the entry at that index is never passed to a state machine.
    */
   #failForOtherLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
