@@ -6,7 +6,7 @@
  */
 import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 
-/** Longer messages are truncated, because every report to the masters includes the message. */
+/** Longer messages are truncated, because the message is sent whenever the replica is reported to the masters. */
 const TEXT_LENGTH_MAX = 400;
 
 /** True for the error with which a state machine reports damaged data. */
