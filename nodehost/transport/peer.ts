@@ -41,7 +41,8 @@ export class Peer implements ConnectionOwner {
   /** Set by the transport while this peer is in its list of peers to flush. */
   unflushed = false;
   /**
-   * Set by the transport while it delays the flush of this peer, because a message was sent with the option `mayWait`.
+   * Set by the transport while this peer is in its list of peers to flush after a delay, because a message was sent
+   * with the option `mayWait`. The flag does not prevent an earlier flush, and stays set until the delay ends.
    */
   held = false;
   readonly #core: TransportCore;

@@ -32,8 +32,8 @@ export class WorkerStateMachineRunner {
   readonly #parts: WorkerStateMachineRunnerParts;
   readonly #prepared = new Map<number, unknown>();
   /**
-   * How many entries the state machine gets in one call: as many as it is likely to apply within `workerAnswerMs`, or 1
-   * if it takes no batches.
+   * The most entries that the state machine gets in one call: as many as it is likely to apply within `workerAnswerMs`,
+   * up to BATCH_ENTRIES_MAX, or 1 if it takes no batches.
    */
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
