@@ -56,7 +56,7 @@ export class PeerFeatureLevels {
     this.#rules = rules;
   }
 
-  /** The version and feature levels that this process reports in a handshake. */
+  /** The version, feature levels and start time that this process reports in a handshake. */
   build(): HelloBuild {
     const { startedAtMs } = this.#rules;
     return { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel: this.#rules.requiredLevel(), startedAtMs };

@@ -19,7 +19,7 @@ export function sendLogAhead(s: RaftState, to: ReplicaId): void {
   send(s, { type: MessageType.LogAhead, shardId, from, to, term, lineage, lastIndex, lastTerm });
 }
 
-/** Remembers the most up-to-date log that another voter has reported, until a leader is known. */
+/** Remembers the most up-to-date log that another voter or a witness has reported, until a leader is known. */
 export function handleLogAhead(s: RaftState, m: LogAheadMessage): void {
   const { lastIndex, lastTerm } = m;
   if (s.leaderId !== 0 || !s.voterIds.includes(m.from)) return;

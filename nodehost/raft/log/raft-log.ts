@@ -53,7 +53,7 @@ export class RaftLog {
   #durable: Index;
   /** Highest index handed to the log store. */
   #handed: Index;
-  /** Highest index that `takeCommitted` has returned for applying. */
+  /** Highest index that is applied, covered by a received snapshot, or returned by `takeCommitted` for applying. */
   #delivered: Index;
   /** Number and total size of the cached blocks: the oldest blocks in memory, which are fully applied and durable. */
   #cachedBlocks = 0;
