@@ -10,7 +10,10 @@ const TOKEN = /^[A-Za-z0-9_-]{1,128}$/;
 const SUBJECT_TOKEN = /^[\x21-\x29\x2b-\x2d\x2f-\x3d\x3f-\x7e]+$/;
 const SUBJECT_CHARS_MAX = 512;
 
-/** The subject on which a host that does not know its deployment id asks for it. Only this subject has no such id. */
+/**
+ * The subject on which a host that does not know its deployment id asks for it. Only this subject and the subjects for
+ * its answers (`discoverReplySubject`) contain no deployment id.
+ */
 export const DISCOVER_SUBJECT = "drumline.discover";
 
 /** The NATS subject on which hosts send their full reports to the masters. */

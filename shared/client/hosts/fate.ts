@@ -31,8 +31,8 @@ export interface AttemptState {
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
   readonly startedMs: number;
   /**
-   * How long the attempt may go without progress. A call that cannot be repeated has only this one attempt, so its
-   * limit lasts until `endMs`.
+   * How long the attempt may go without progress. For a call that cannot be repeated, this limit lasts until
+   * `endMs`.
    */
   readonly limitMs: number;
   /** The deadline of the whole call. */
