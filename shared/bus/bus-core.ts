@@ -165,7 +165,8 @@ export class BusCore implements Bus {
   subscriptionEnded(sid: number, reason: string): void {
     const pattern = this.#patternOf(sid);
     if (pattern === undefined || this.#link === undefined) return;
-    // Count one lost message. As with a lost connection, the real number of missed messages is unknown.
+    // Count one lost message, unless a subscription is already lost. As with a lost connection, the real number of
+    // missed messages is unknown.
     if (this.#lostSubscriptions.first === undefined) this.#lost += 1;
     this.#lostSubscriptions.add(sid, pattern, reason);
   }

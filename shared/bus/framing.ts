@@ -233,8 +233,8 @@ export class Reassembler {
   }
 
   /**
-   * Removes a payload that was completed or given up, and remembers its key so that a late or repeated part does not
-   * start it again.
+   * Removes a payload that was completed, given up or found to be invalid, and remembers its key so that a late or
+   * repeated part does not start it again.
    */
   #remove(key: string, partial: Unfinished): void {
     this.#partials.delete(key);

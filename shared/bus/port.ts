@@ -12,8 +12,8 @@ export interface BusMessage {
   readonly subject: string;
   readonly payload: Uint8Array;
   /**
-   * The reason why the sender could not be verified. Absent if the message has a valid signature, or if this process
-   * has no certificate.
+   * The reason why the sender could not be verified. Absent if the message has a valid signature and is neither
+   * repeated nor older than an earlier message, or if this process has no certificate.
    */
   readonly unverified?: string;
   /** Answers a `request`. Absent for published messages. Works only once, and never throws. */
