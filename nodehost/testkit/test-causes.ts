@@ -18,7 +18,7 @@ export class ErrorCauseTracker {
 
   /**
    * Sets the `cause` of `error` to the exception that `call` threw, and returns `error`. Without `call`, as for a watch
-   * or a `find`, the latest exception is used.
+   * or a `find`, the latest exception is used. Only an error with the code DL_ERR_COMMAND_FAILED gets a `cause`.
    */
   explain(error: unknown, call?: Called): unknown {
     if (!isOpError(error) || error.code !== "DL_ERR_COMMAND_FAILED") return error;

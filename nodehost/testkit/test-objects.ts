@@ -190,8 +190,8 @@ export class TestObjects extends Administration implements FeedClient {
     do {
       let nextMs = endMs;
       const timer = { dueMs: this.#machine.data.timers.firstDueMs };
-      // A task that is already due but has not run is waiting for capacity. Skip it, so that it does not keep the clock
-      // from advancing.
+      // A task that is already due but has not run is waiting, for example for capacity. Skip it, so that it does not
+      // keep the clock from advancing.
       for (const { dueMs } of [...this.#machine.tasks.all.values(), ...this.#timeouts, timer])
         if (dueMs > this.#nowMs) nextMs = Math.min(nextMs, dueMs);
       this.#nowMs = Math.max(this.#nowMs, nextMs);

@@ -150,7 +150,7 @@ export function rateDisk(measurements: readonly DiskMeasurement[]): Pick<CheckDi
     };
   }
   // A host transfers its leaderships away when a write takes longer than half an election timeout. An election timeout
-  // is ten ticks of `rttMs` each, so a higher `rttMs` tolerates slower writes.
+  // is by default ten ticks of `rttMs` each, so a higher `rttMs` tolerates slower writes.
   const rttMs = Math.ceil((p99Ms * 4) / 50) * 50;
   return { verdict: "slow", advice: `${late}: set rttMs to ${rttMs} or more, or put the log (walDir) elsewhere` };
 }

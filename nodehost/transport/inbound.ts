@@ -1,6 +1,6 @@
 /**
- * An accepted connection. The peer's hello decides whether it carries Raft messages or one snapshot. On a connection
- * for messages, this host sends nothing but acknowledgements.
+ * An accepted connection. The peer's hello decides whether it carries the peer's messages or one snapshot. On a
+ * connection for messages, this host sends nothing but acknowledgements.
  */
 import type { Socket } from "node:net";
 import { ByteReader, MalformedError } from "../../shared/codec/bytes.js";

@@ -135,7 +135,7 @@ type Store = TransportHandler["onSnapshot"];
 export class Recorder implements TransportHandler {
   readonly received: RecordedMessage[] = [];
   readonly hellos: Hello[] = [];
-  /** The received pulses (host-level messages). `after` is the number of Raft messages received before the pulse. */
+  /** The received pulses (host-level messages). `after` is the length of `received` when the pulse arrived. */
   readonly pulses: { readonly from: Hello; readonly pulse: HostPulse; readonly after: number }[] = [];
   readonly unreachable: Target[] = [];
   /** The error message for each entry of `unreachable`. */
