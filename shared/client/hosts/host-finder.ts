@@ -67,8 +67,9 @@ export class HostFinder {
   /**
    * Asks each host once for its deployment, and yields the address of each host that answers with the client's
    * deployment. The configured addresses (seeds) come first. Throws DL_ERR_DEPLOYMENT_MISMATCH if the client has no
-   * deployment yet, and no deployment has a majority among the answering seeds that report one. If the client has no
-   * deployment yet and knows only one seed and no other host, that seed is yielded without being asked.
+   * deployment yet, the answering seeds report different deployments, and none of these has a majority among the seeds
+   * that report one. If the client has no deployment yet and knows only one seed and no other host, that seed is
+   * yielded without being asked.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;

@@ -15,8 +15,8 @@ import { SILENCE_MS, UNREACHABLE_MS } from "./timing.js";
 export type ReadFrom = "leader" | "nearest" | "random";
 
 /**
- * The interval between measurements of a host's round-trip time. It varies by ± 25 %, so that clients do not measure at
- * the same time.
+ * A host's round-trip time is measured again when it is needed and the last measurement is this old. The age varies by
+ * ± 25 %, so that clients do not measure at the same time.
  */
 const REFRESH_MS = 10_000;
 /** Weight of a new measurement in the moving average, so that one slow answer changes little. */
