@@ -422,8 +422,9 @@ export class FatalStorageError extends Error {
   override readonly name = "FatalStorageError";
   readonly code = "DL_ERR_STORAGE_FAILED" satisfies ErrorCode;
   /**
-   * True if a disk write has not returned, so that a thread of this process hangs in the kernel. A normal exit would
-   * wait for that thread, and keep the directory lock and the ports. Only SIGKILL terminates such a process.
+   * True if a disk operation, such as a write or a sync, has not returned in time, so that a thread of this process
+   * hangs in the kernel. A normal exit would wait for that thread, and keep the directory lock and the ports. Only
+   * SIGKILL terminates such a process.
    */
   readonly stuck: boolean;
 
