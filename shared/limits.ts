@@ -121,7 +121,8 @@ export const LIMITS = {
   snapshotBytesPerSecond: 50_000_000,
   /**
    * For up to this long after its start, a process counts as cold, because its code is not optimized yet. When
-   * leaderships are moved off a host, other processes are preferred to a cold one. Elections are not affected.
+   * leaderships are moved off a host, other processes are preferred to a cold one. Balancing may also wait until a
+   * process is warm before giving it leaderships (master/plan/eligibility.ts). Elections are not affected.
    */
   coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
@@ -142,8 +143,8 @@ export const LIMITS = {
   lmdbWalkMs: 60_000,
   lmdbWalkBytesPerMs: 10_000,
   /**
-   * An LMDB environment that was not closed cleanly may have to be checked before it is opened. That check runs on a
-   * copy, unless the environment is larger than this. A larger environment is checked in place.
+   * An LMDB environment may have to be checked before it is opened, for example after a crash. That check runs on a
+   * copy if possible. An environment larger than this is always checked in place.
    */
   lmdbCopyBytesMax: 256 * 1024 * 1024,
   /** Default time between two checks of all data of a host. */
@@ -243,7 +244,8 @@ export const LIMITS = {
   backupStallMs: 300_000,
   /**
    * Total size of the stored answers of one shard. Above it, the shard refuses commands for the clients and objects
-   * whose answers use the most space, and later for their callers too.
+   * whose answers use the most space. As the size grows, it also refuses the callers that use the most space, and at
+   * twice this size all callers.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */

@@ -100,8 +100,8 @@ export function instancesForMachine(cores = availableParallelism(), memoryBytes 
 }
 
 /**
- * Returns how many instances (processes with one host each) to run on a machine: one per core, minus one if there are three
- * or more cores.
+ * Returns how many instances (processes with one host each) to run on a machine: one per core, minus one if there are
+ * three or more cores.
  */
 export function instancesForCores(cores = availableParallelism()): number {
   return cores < MANY_CORES ? cores : cores - 1;

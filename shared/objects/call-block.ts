@@ -37,8 +37,8 @@ type MethodName = Pick<ObjectCall, "type" | "name">;
 
 /**
  * True if the call can be sent in a block. It cannot if its arguments are large, or if packing would alter its id.
- * Shard operations and calls from browser clients cannot either, because they need a role or a field that a block does
- * not carry.
+ * Shard operations and calls made on behalf of a user (see `BROWSER_TYPE_PREFIX`) cannot either, because they need a
+ * role or a field that a block does not carry.
  */
 export function isPackable(call: ObjectCall): boolean {
   const { id, type, args } = call;
