@@ -36,7 +36,7 @@ export type { CallShardOperation };
 
 /** An upper bound on the bytes that field names and numbers add to an encoded record. */
 const RECORD_BYTES = 64;
-/** The maximum number of warnings that an import reports. Further warnings are only counted. */
+/** The maximum number of warnings about records that an import reports. Further ones are only counted. */
 const WARNINGS_MAX = 20;
 /**
  * `POSTPONED_BYTES_MAX` is the memory limit for the records that an import postpones to its end (`#postponed`).
@@ -65,8 +65,7 @@ export interface ImportOptions {
   /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
   readonly placeOf?: (position: number) => string;
   /**
-   * Is called with each warning about what the import ignores or deletes, even in a dry run. Default: a process
-   * warning.
+   * Is called with warnings about what the import ignores or deletes, even in a dry run. Default: a process warning.
    */
   readonly onWarning?: (text: string) => void;
   /** Is called for each skipped object that is not among the `conflicts`. Default: one warning names the first 20. */
@@ -350,8 +349,8 @@ class Pass {
   }
 
   /**
-   * Sets up the suspension of imported timers (import-hold.ts) at the first object. It also warns if this object needs
-   * something that the deployment's feature level does not support.
+   * Sets up the suspension of imported timers (import-hold.ts) at the first object. It also warns or throws if this
+   * object needs something that the deployment's feature level does not support.
    */
   async #prepareHold({ shardId, record, place }: Entry): Promise<void> {
     const { keyspace, operate, writes, keepWork, replace } = this.#parts;

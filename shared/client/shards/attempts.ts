@@ -398,8 +398,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
     if (error instanceof BacklogError && !error.isStalled) {
-      // A retry would join the same queue with less time, and multiply the overload. Only a read continues, because
-      // other replicas can serve it. Reads are the calls whose attempt policy sets `share`.
+      // A retry would join the same queue with less time, and multiply the overload. Only a read that other replicas
+      // can serve continues. The attempt policy of such a read sets `share`. Object calls do not set it.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
@@ -438,8 +438,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Returns true if no further attempt may start, and fails the call if it was aborted, the client was closed or the
-   * time is up. No attempt is in flight here, so an abort has the outcome `rejected`.
+   * Returns true if no further attempt may start, and fails the call if it was aborted, the client was closed or has
+   * moved to another deployment, or the time is up. No attempt is in flight here, so an abort has the outcome
+   * `rejected`.
    */
   #endIfOver(leftMs: number): boolean {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
