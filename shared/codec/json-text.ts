@@ -18,7 +18,7 @@ const BACKSLASH = 0x5c;
 
 /**
  * Like `JSON.parse`, but rejects input that `JSON.parse` would silently alter: a duplicate name in an object, or a
- * number that would be rounded. Throws a MalformedError with the line and column.
+ * number that would be rounded. Throws a MalformedError that gives the position in the text.
  */
 export function parseJson(text: string, depthMax: number): unknown {
   const names = countNames(text, depthMax);

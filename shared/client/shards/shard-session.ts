@@ -43,7 +43,8 @@ export class ShardSession {
   /** The session state with the series id for the next proposal. Undefined if a new session must be opened first. */
   #session: SessionState | undefined;
   /**
-   * The last proposal, if its outcome is unknown. It stays here until a `retry` settles it or `propose` gives it up.
+   * The last proposal, if its outcome is unknown. It stays here until a `retry` settles it, `propose` gives it up, or
+   * the shard answers that it no longer knows what was applied in this session.
    */
   #pending: SessionProposal | undefined;
   #last: Promise<unknown> = Promise.resolve();

@@ -43,8 +43,8 @@ export class SilentHosts {
   }
 
   /**
-   * True if the host at `address` should answer a ping before it gets the call. That is the case when another host is
-   * already silent, because one more silent host would reach `HOSTS_MAX`.
+   * True if the host at `address` should answer a ping before it gets the call. That is the case when this host is
+   * not silent but another host is, because one more silent host would reach `HOSTS_MAX`.
    */
   needsCheck(address: string): boolean {
     return this.#silent.size > 0 && !this.#silent.has(address);
