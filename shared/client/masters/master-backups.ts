@@ -33,7 +33,7 @@ export interface ListedBackup {
    */
   readonly saved: number;
   readonly shards: number;
-  /** The replica id of a master that has the backup. It is set only if other masters do not have it. */
+  /** The replica id of a master that has the backup. It is set if other masters are not known to have it too. */
   readonly masterId?: number;
 }
 

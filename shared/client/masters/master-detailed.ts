@@ -57,8 +57,8 @@ export class DetailedMasterCalls {
   }
 
   /**
-   * Like `MasterClient.status`, with further details such as the spare masters, the feature level and the state of the
-   * scrub.
+   * Like `MasterClient.status`, with further details such as the spare masters, notes on the feature level and the
+   * state of the scrub.
    */
   async status(options?: ClientCallOptions): Promise<DetailedStatus> {
     const s = await this.#link.ask(options)(MASTER_SERVICE.status, {});

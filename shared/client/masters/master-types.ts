@@ -81,8 +81,8 @@ export interface MoveReplicaOptions extends OrderOptions {
   readonly from: string;
   readonly to: string;
   /**
-   * Accepts the new host even if more members of the shard than before then share a machine, a zone or a host label.
-   * Default false.
+   * Accepts the new host even if more members of the shard than before then share a machine, a zone, a region or a
+   * host label. Default false.
    */
   readonly force?: boolean;
 }
@@ -331,8 +331,8 @@ export interface DetailedStatus extends MastersStatus {
   /** When the certificates expire. Absent if the deployment uses none, or if the master is older than version 0.4. */
   readonly certificates?: CertificateStatus | undefined;
   /**
-   * Statistics about the objects of each keyspace. They cover only `shardsReported` of its `shards`, because hosts of
-   * version 0.2 report no such figures.
+   * Statistics about the objects of each keyspace. They cover only `shardsReported` of its `shards`. For example,
+   * hosts of version 0.2 report no such figures, and the overdue report of a silent host is not counted.
    */
   readonly keyspaces: readonly {
     readonly name: string;
