@@ -172,8 +172,8 @@ export interface ObjectClient {
 
   /**
    * Yields all objects, or those of one type. They are read page by page, not as a consistent snapshot. With
-   * `revisions`, each record has a `revision`. An import that gets this value as `ifRevision` replaces the object only
-   * if it still has that revision. Needs role admin.
+   * `revisions`, the record with each object's state has a `revision`. An import that gets this value as `ifRevision`
+   * replaces the object only if it still has that revision. Needs role admin.
    */
   export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
