@@ -55,8 +55,8 @@ export interface ManagedShard {
   /** Increases with each change of the desired state; see ChangeShardOptions. */
   readonly revision: number;
   /**
-   * The shard's load, measured on its leader's host, as means over some seconds. 0 if the shard is idle or its host
-   * does not measure it.
+   * The shard's load, measured on its leader's host, as means over some seconds. Reads are summed over all replicas. 0
+   * if the shard is idle or its host does not measure it.
    */
   readonly writesPerSecond: number;
   readonly readsPerSecond: number;

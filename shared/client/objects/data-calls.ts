@@ -64,7 +64,7 @@ export function withPagePrefetch({ page, watch }: FollowTransport): FollowTransp
   return {
     page(request, signal) {
       if (request.last !== undefined) return page(request, signal);
-      // Each read gets its own signal, because Node warns about many listeners on one signal.
+      // Each prefetch gets its own signal, because Node warns about many listeners on one signal.
       return ahead.page(request.after, (after) =>
         page({ ...request, after }, after === request.after ? signal : AbortSignal.any([signal])),
       );

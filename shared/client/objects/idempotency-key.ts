@@ -17,7 +17,8 @@ const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
 /**
  * Derives the client id, under which a shard deduplicates a call, from the call's idempotency key. A key can be written
  * with or without quotes, and `alias` is the id of the other form. `headers` are the values of all Idempotency-Key
- * headers of the request. Throws DL_ERR_INVALID_ARGUMENT.
+ * headers of the request. If the header is repeated, `alias` is instead the id that a single header would give. Throws
+ * DL_ERR_INVALID_ARGUMENT.
  */
 export function deriveIdempotentClientIds(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,
