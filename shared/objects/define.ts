@@ -344,8 +344,9 @@ export function copyAsStored(state: unknown, what: string, { exact, strict }: Om
 }
 
 /**
- * Validates the initial state. A part that would not be stored, such as a getter, only causes a warning. This check
- * runs while the application's module loads, and an exception there would stop the hosts that run the module.
+ * Validates the initial state, and throws if it cannot be encoded. A part that encoding would silently lose, such as a
+ * getter, only causes a warning, because this check runs while the application's module loads, and an exception there
+ * would stop the hosts that run the module.
  */
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);

@@ -71,8 +71,8 @@ const ENTRY_BYTES = 200;
 
 /**
  * Deduplicates change log items, which must be added in log order. Of the items that mention the same state, row or
- * timer, it keeps only the last. Keeping the first would be wrong, because a later item may clear what the first has
- * delivered.
+ * timer, it keeps only the last. Keeping the first would be wrong, because an item between the first and the last may
+ * clear what the first has delivered.
  */
 export class BacklogDeduplicator {
   /** Estimated heap size. */
