@@ -134,8 +134,8 @@ export interface ObjectWatchOptions extends ObjectCallOptions {
   /** If true, the watch is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean;
   /**
-   * Gets the caller's name from the encoded query, and returns the name to use instead. Default: the name in the query
-   * is used.
+   * Receives the caller's name that the query states, and returns the name to use instead. Default: the name in the
+   * query is used.
    */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }
