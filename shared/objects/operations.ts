@@ -407,7 +407,7 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
   readonly caller?: string | undefined;
 };
 
-/** A page of the failing alarms and messages of a shard. `count` is their total number. */
+/** A page of the failing alarms, messages, timers and effects of a shard. `count` is their total number. */
 export interface FailingPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
@@ -518,7 +518,10 @@ export type EncodedInspection = Omit<
   readonly failing: readonly EncodedFailure[];
 };
 
-/** Maximum number of command outcomes in one log entry, because an outcome's position in the entry is one byte. */
+/**
+ * Maximum number of outcomes in one log entry, because an outcome's position in the entry is one byte. An outcome is
+ * the change to one object, for example by consecutive commands or by an imported record.
+ */
 export const OUTCOMES_MAX = 255;
 /**
  * The limits at which a page of an export or import ends. `records` is one less than the maximum number of outcomes in
@@ -648,8 +651,8 @@ export const OPERATIONS = {
   /** Returns the name under which the host has authenticated the caller. */
   caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
   /**
-   * Returns the recent failed calls on a host. For this operation and for `methods`, the host need not have a replica
-   * of the shard that the call is addressed to.
+   * Returns the recent failures that a host remembers for the given shards, such as failed calls. For this operation
+   * and for `methods`, the host need not have a replica of the shard that the call is addressed to.
    */
   failedCalls: operation<{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]>({
     role: "admin",
@@ -688,8 +691,9 @@ export const OPERATIONS = {
   /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
   deliver: operation<Uint8Array, DeliveryReceipt>({ role: "admin", parse: parseDelivery }),
   /**
-   * Forwards the claims and results of effect attempts that began in the shard from which this shard was split. (A
-   * claim records that a host is running the attempt.) The argument is an encoded log entry that contains them.
+   * Forwards the claims and results of effect attempts that began in a shard from which this shard was split, directly
+   * or through several splits. (A claim records that a host is running the attempt.) The argument is an encoded log
+   * entry that contains them.
    */
   attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 
@@ -815,8 +819,8 @@ export const OPERATIONS = {
   }),
   /**
    * Stores rows in advance for an object that an import writes later. `part` counts from 0. If `rowVersion` is given,
-   * the host checks that rows may have this version, and resolves to true. Hosts before version 0.4 ignore both
-   * `rowVersion` and the versions of rows.
+   * the host checks that rows may have this version, and a call without rows then resolves to true. Hosts before
+   * version 0.4 ignore both `rowVersion` and the versions of rows.
    */
   stage: operation<
     Omit<FollowedCollection, "key"> &
