@@ -18,8 +18,8 @@ export const RecordResult = {
 export type ImportPageResult = Uint8Array | number;
 
 /**
- * Options for an import that suspends the timers of the imported objects. A client that sends a mode must later resume
- * the suspended objects (the operation `releaseObjects`).
+ * Options for an import page. With a mode, the shard may suspend the timers of the imported objects, so a client that
+ * sends a mode must later resume the suspended objects (the operation `releaseObjects`).
  */
 export interface ImportMode {
   /**
