@@ -121,8 +121,8 @@ export interface EncodedCollection {
   readonly last: number;
   readonly rows: readonly EncodedRow[];
   /**
-   * Set in an export if the rows do not fit into one page together with the object's earlier collections, and so must be
-   * fetched page by page.
+   * Set in an export if the rows do not fit into one page together with the object's earlier collections, and so must
+   * be fetched page by page.
    */
   readonly isLarge?: true;
   /**
