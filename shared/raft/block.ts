@@ -1,8 +1,9 @@
 /**
  * A block contains the log entries of one append. It is encoded once, and passed unchanged from the leader's memory
  * through the network into every log and state machine. Each entry has a request key, which identifies the proposal
- * that it came from. A new leader's empty entry and Metadata entries have only a placeholder key. Integers are
- * little-endian; docs/internals/formats.md describes the types of entries.
+ * that it came from. Some entries have only a placeholder key, for example a new leader's empty entry, Metadata
+ * entries, and the config changes of a bootstrap or an automatic promotion. Integers are little-endian;
+ * docs/internals/formats.md describes the types of entries.
  *
  *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
  *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId

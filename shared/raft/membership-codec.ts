@@ -11,7 +11,7 @@ import {
 } from "../types/membership.js";
 import type { SnapshotMeta } from "./message.js";
 
-/** Maximum number of members, or of removed replica ids, that the decoder accepts for one shard. */
+/** Maximum number of members of each role, or of removed replica ids, that the decoder accepts for one shard. */
 const MEMBERS_MAX = 100_000;
 const KINDS: readonly ConfigChangeKind[] = ["addVoter", "addNonVoting", "addWitness", "remove", "shrink"];
 
