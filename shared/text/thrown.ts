@@ -111,7 +111,7 @@ function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unkn
   let cause = causeOf(thrown);
   if (cause === undefined || seen.has(cause) || links.length >= DESCRIBED_ERRORS_MAX) return;
   let skipped = 0;
-  // The description has space for only one more error, so skip ahead to the root cause.
+  // If the description has space for only one more error, skip ahead to the root cause.
   while (links.length === DESCRIBED_ERRORS_MAX - 1 && skipped < DEPTH_MAX) {
     const next = causeOf(cause);
     if (next === undefined || seen.add(cause).has(next)) break;

@@ -56,7 +56,10 @@ export interface ShardCapacity {
 /** Writes up to this size may overtake larger writes that are waiting. */
 export const SMALL_WRITE_BYTES = 64 * 1024;
 
-/** The error for a write that exceeds the budget of bytes in flight, and does not wait. */
+/**
+ * The error for a write that exceeds the budget of bytes in flight, and does not wait or reaches its deadline while
+ * waiting. A write may also get this error if the queue of waiting writes is full.
+ */
 export function inFlightLimitError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
 }
