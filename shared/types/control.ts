@@ -440,7 +440,7 @@ export type HostAction =
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
   /**
    * Restarts a replica that has data on this host. A running replica is not affected, unless its state machine hangs in
-   * an update. In that case the replica is stopped first, and then started again.
+   * an update and can be replaced (`ApplyTrouble.canRestart`). In that case the replica is stopped, and started again.
    */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
