@@ -35,8 +35,8 @@ export interface HeapPulse {
 export type HostPulse =
   | HeapPulse
   /**
-   * The digest of the quiescent shards that the sender leads and that have a member on the receiver. `sums` has two
-   * sums of hashes for each group of shards.
+   * The digest of the quiescent shards that the sender leads, and whose member on the receiver should be quiescent too.
+   * `sums` has two sums of hashes for each group of shards.
    */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
   /**

@@ -1,7 +1,7 @@
 /**
  * Shares the event loop of a host or master between calls and long computations, such as snapshots, hashes and plans.
- * These computations run in small steps, and together they get one time slice per *round*, which is one iteration of
- * the event loop:
+ * These computations run in small steps, and together they get at most one time slice per *round*, which is one
+ * iteration of the event loop:
  *
  * slice, round, slice, round, …
  *
