@@ -90,7 +90,10 @@ export interface Welcome {
    * Set if the server supports the options `last` and `untilRemoved` of `follow`. Servers before 0.4 would ignore them.
    */
   readonly hasFollowOptions?: true;
-  /** Set if arguments may contain a Date. A server of version 0.3 lacks this field, and would close the connection. */
+  /**
+   * Set if arguments may contain a Date. A server of version 0.3 lacks this field, and would close the connection if it
+   * got a Date in arguments.
+   */
   readonly takesDates?: true;
   /**
    * Set if the server accepts `ping`. A server of version 0.3 lacks this field, and would close the connection if it
@@ -120,7 +123,7 @@ export interface Rows {
   readonly upTo: number;
   /**
    * Set only for a reader with `untilRemoved`: "exists" when the reader first sees the object, and "removed" when the
-   * object is gone. A reply with "removed" is the last reply that the reader gets.
+   * object was removed, even if it has been created again since. A reply with "removed" is the reader's last reply.
    */
   readonly object?: "exists" | "removed";
 }

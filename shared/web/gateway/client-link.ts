@@ -24,7 +24,8 @@ const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The window (the limit on unacknowledged bytes) is `WINDOW_BYTES_MIN` plus the bytes that the link has delivered in
  * about the last `WINDOW_MS`, and at most `WINDOW_BYTES_MAX`. Below that maximum, a full window takes about this long
- * to drain. That is also how long the answer to a call waits behind other bytes in flight.
+ * to drain, plus the time that the link needs for `WINDOW_BYTES_MIN`. That is also how long the answer to a call waits
+ * behind other bytes in flight.
  */
 const WINDOW_MS = 1_000;
 /**
