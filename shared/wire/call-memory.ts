@@ -134,7 +134,7 @@ export class CallMemoryAccount {
     this.#connection = connection;
   }
 
-  /** Starts the accounting for another call on the same connection. It is used for the calls within one stream. */
+  /** Starts the accounting for another call on the same connection, for example for a call within a stream. */
   sibling(): CallMemoryAccount {
     return new CallMemoryAccount(this.#memory, this.#connection);
   }

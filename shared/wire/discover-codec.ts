@@ -43,8 +43,8 @@ export interface DiscoverReply {
   /** Addresses of the masters' gRPC API. */
   readonly masters: readonly string[];
   /**
-   * True if the master accepts delta reports, which list only what has changed. If false, the host must send a full
-   * report.
+   * False if the host must send a full report. If true, the host may continue to send delta reports, which list only
+   * what has changed, even if the master cannot use them yet because it has no capacity for the full report.
    */
   readonly takesDeltas: boolean;
 }
