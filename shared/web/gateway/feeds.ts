@@ -66,8 +66,8 @@ export class Feeds {
   }
 
   /**
-   * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed, or when a reader with
-   * `untilRemoved` was told of the removal.
+   * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed or disconnected, or when a
+   * reader with `untilRemoved` was told of the removal.
    */
   async serve(followed: FollowedCollection, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
@@ -129,8 +129,9 @@ function namesOf(readers: readonly Reader[]): UsersByStamp {
 }
 
 /**
- * The shared read of one collection. It has one watch on the hosts for newly appended rows, and sends them to all its
- * readers. The feed starts when its first reader joins, and ends when its last reader leaves.
+ * The shared read of one collection. It has one watch on the hosts for the end of the collection, fetches newly
+ * appended rows, and sends them to all its readers. The feed starts when its first reader joins, and ends when its last
+ * reader leaves.
  */
 class Feed implements FollowPosition {
   born: number;
@@ -157,8 +158,8 @@ class Feed implements FollowPosition {
   }
 
   /**
-   * Adds a reader to the feed. Resolves when the reader has unsubscribed, or must read individually again. Rejects if
-   * the browser should subscribe again later.
+   * Adds a reader to the feed. Resolves when the reader has unsubscribed or disconnected, or must read individually
+   * again. Rejects if the browser should subscribe again later.
    */
   join(reader: Reader): Promise<void> {
     const { outlet } = reader;

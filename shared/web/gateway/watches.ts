@@ -36,7 +36,7 @@ export class Watches {
     this.#context = context;
   }
 
-  /** Sends the answers of a watched query to one browser. Resolves when the browser has unsubscribed. */
+  /** Sends the answers of a watched query to one browser. Resolves when the browser unsubscribes or disconnects. */
   async serve(caller: string, { type, key, name, args }: Message, outlet: ServerSubscription): Promise<void> {
     const id = createHash("sha256")
       .update(JSON.stringify([caller, type, key, name]))
