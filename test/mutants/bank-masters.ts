@@ -23,7 +23,7 @@ export const MASTERS: readonly Mutant[] = [
     file: "master/plan/placement/capacity.ts",
     find: "if (!fits(account, mark, need, account)) lack =",
     replace: "if (!fits(account, mark, need, UNKNOWN_NEED)) lack =",
-    invariant: "copies that run at the same time count on the same room (M15)",
+    invariant: "copies that run at the same time count on the same free space (M15)",
     tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
   {
@@ -111,7 +111,7 @@ export const MASTERS: readonly Mutant[] = [
     file: "master/plan/housekeeping.ts",
     find: "const { zombieHoldMs } = config.timing;",
     replace: "const zombieHoldMs = 0 * config.timing.zombieHoldMs;",
-    invariant: "the data of a zombie is removed at once",
+    invariant: "the data of a zombie is removed immediately",
     tests: ["master/plan/plan.test.ts"],
   },
   {
@@ -296,8 +296,8 @@ export const MASTERS: readonly Mutant[] = [
     file: "nodehost/engine/apply-watch.ts",
     find: "if (successors.length === 0) return;",
     replace: "if (successors.length >= 0) return;",
-    invariant: "a leader whose update hangs goes on leading (M12)",
-    tests: ["test/sim/system/sick-host.integration.test.ts"],
+    invariant: "a leader whose update hangs keeps leading (M12)",
+    tests: ["test/sim/system/unhealthy-host.integration.test.ts"],
   },
   {
     id: "stalled-restart-costs-quorum",
@@ -305,7 +305,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "if (facts.margin < (live ? 1 : 0)) {",
     replace: "if (facts.margin < 0) {",
     invariant: "a stalled replica that the quorum needs is restarted (M12)",
-    tests: ["test/sim/system/sick-host.integration.test.ts"],
+    tests: ["test/sim/system/unhealthy-host.integration.test.ts"],
   },
   {
     id: "stalled-at-half-a-batch",
@@ -313,7 +313,7 @@ export const MASTERS: readonly Mutant[] = [
     find: "progress.applied >= this.#lastIndex",
     replace: "progress.applied > this.#applied",
     invariant: "a replica is blamed for a command that hangs on all",
-    tests: ["test/sim/hosts/sick-host.integration.test.ts"],
+    tests: ["test/sim/hosts/unhealthy-host.integration.test.ts"],
   },
   {
     id: "recover-gives-up-running-member",

@@ -324,7 +324,7 @@ export const RAFT: readonly Mutant[] = [
     find: "this.key(sequence), this.#ports.env.now());",
     replace: "this.key(sequence), nowMs);",
     invariant: "a read that is requested during a long turn is answered under a lease that has ended (R24)",
-    unseen: "simulated time stands still during a turn",
+    unseen: "simulated time does not advance during a turn",
     tests: ["nodehost/engine/requests/request-tracker.test.ts"],
   },
   {

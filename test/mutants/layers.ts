@@ -51,7 +51,7 @@ export class Layers {
   readonly #limits: Limits;
   readonly #reach: Readonly<Record<"simulation" | "hosts", ReadonlySet<string>>>;
   /** Tests that pass without a mutation; each is checked once. */
-  readonly #sound = new Map<string, Promise<void>>();
+  readonly #baselines = new Map<string, Promise<void>>();
   #base: Promise<string> | undefined;
 
   constructor(trees: Trees, limits: Limits) {
@@ -108,7 +108,7 @@ export class Layers {
 
   async #runTests(tests: readonly string[], folder: string): Promise<Catch | undefined> {
     for (const test of tests) {
-      await this.#checkSound(test);
+      await this.#checkBaseline(test);
       const argsIn = (tree: string): string[] => ["--test-reporter=tap", join(tree, compiledName(test))];
       const { code, lines } = await runProgram(argsIn(folder), this.#options());
       if (code === 0) continue;
@@ -129,13 +129,13 @@ export class Layers {
   }
 
   /** Makes sure that a test passes without the mutation, because otherwise its failure would prove nothing. */
-  #checkSound(test: string): Promise<void> {
-    let sound = this.#sound.get(test);
-    if (sound === undefined) {
-      sound = this.#passesUnmutated(test);
-      this.#sound.set(test, sound);
+  #checkBaseline(test: string): Promise<void> {
+    let baseline = this.#baselines.get(test);
+    if (baseline === undefined) {
+      baseline = this.#passesUnmutated(test);
+      this.#baselines.set(test, baseline);
     }
-    return sound;
+    return baseline;
   }
 
   async #passesUnmutated(test: string): Promise<void> {

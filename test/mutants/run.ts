@@ -3,9 +3,9 @@
  * catches it.
  *   npm run mutants -- [--quick] [--only id,id] [--from 57] [--minutes 10] [--seeds 2000] [--steps 5000]
  *                      [--parallel 2] [--tests-first] [--gate]
- * Prints each result at once and a summary with the missed bugs at the end, also when it is stopped early. Exit code 1
- * if a bug is missed, could not be hunted or was not reached, or if simulation alone catches less than 95 % of the bugs
- * that it can reach.
+ * Prints each result immediately and a summary with the missed bugs at the end, also when it is stopped early. Exit
+ * code 1 if a bug is missed, could not be hunted or was not reached, or if simulation alone catches less than 95 % of
+ * the bugs that it can reach.
  */
 import { rm } from "node:fs/promises";
 import { command, positive, read, WORKERS } from "../command.js";

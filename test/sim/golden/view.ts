@@ -29,7 +29,7 @@ interface Lengths {
 
 /** Events of one replica during a command that its state does not show. */
 export interface Happened {
-  /** Updates handed to the disk, and whether they became durable at once. */
+  /** Updates handed to the disk, and whether they became durable immediately. */
   readonly writes: string[];
   readonly messages: string[];
 }

@@ -82,7 +82,7 @@ export class GoldenWorld {
 
   stepAll(): void {
     for (const node of this.net.nodes.values()) {
-      for (let i = 0; this.#step(node); i++) if (i > ROUNDS_MAX) throw new Error(`${node.id} never rests`);
+      for (let i = 0; this.#step(node); i++) if (i > ROUNDS_MAX) throw new Error(`${node.id} never becomes idle`);
     }
   }
 
@@ -131,7 +131,7 @@ export class GoldenWorld {
       this.net.messages = [];
       for (const m of batch) this.net.deliver(m);
     }
-    throw new Error("the world never comes to rest");
+    throw new Error("the world never becomes idle");
   }
 
   hold(filter: MessageFilter): void {

@@ -66,7 +66,7 @@ export function checkErrands(history: History): void {
 function checkObject(key: string, last: number, history: History): void {
   const lives = replay(history.ledgers.get(key) ?? [], history);
   for (const life of lives) for (const effect of life.effects.values()) checkEffect(effect, history);
-  checkLooks(key, lives, history);
+  checkObservations(key, lives, history);
   const life = lives.at(-1) ?? new Life(0);
   const isGone = life.isRemoved || life.expiresMs <= history.nowMs;
   assert.equal(last, isGone ? 0 : life.token, `${key} is gone if and only if it was removed or has expired`);
@@ -160,11 +160,11 @@ function checkReply(question: Note, { token = 0, name = "", result }: Note, hist
   history.count("reply");
 }
 
-function checkLooks(key: string, lives: readonly Life[], history: History): void {
-  for (const look of history.looks.filter((one) => one.key === key)) {
-    const seen = lives.find(({ token }) => token === look.life);
-    assert.ok(seen?.isLongExpired(look.calledMs) !== true, `a long-expired object answers: ${JSON.stringify(look)}`);
-    if (lives.some((life) => life.isLongExpired(look.calledMs))) history.count("visit after expiry");
+function checkObservations(key: string, lives: readonly Life[], history: History): void {
+  for (const read of history.observations.filter((one) => one.key === key)) {
+    const seen = lives.find(({ token }) => token === read.life);
+    assert.ok(seen?.isLongExpired(read.calledMs) !== true, `a long-expired object answers: ${JSON.stringify(read)}`);
+    if (lives.some((life) => life.isLongExpired(read.calledMs))) history.count("visit after expiry");
   }
 }
 

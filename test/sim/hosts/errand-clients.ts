@@ -2,7 +2,7 @@
 import { isOpError } from "../../../nodehost/index.js";
 import type { Random } from "../../../shared/env/env.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
-import type { History, Look } from "./errand-history.js";
+import type { History, Observation } from "./errand-history.js";
 import { IMMORTAL, ledgerOf, MAIL, MORTAL, type Note, TIMERS } from "./errands.js";
 import { DOWNTIME_MS, type DowntimeHooks } from "./object-faults.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -30,7 +30,7 @@ function anyCall(random: Random, key: string): [name: string, args: unknown[]] {
 export class ErrandClients implements DowntimeHooks {
   /** Of all objects that may have been called. */
   readonly keys = [...KEYS];
-  readonly looks: Look[] = [];
+  readonly observations: Observation[] = [];
   readonly visits: Promise<unknown>[] = [];
   readonly #objects: SimObjects;
   readonly #random: Random;
@@ -47,7 +47,7 @@ export class ErrandClients implements DowntimeHooks {
     await Promise.all(Array.from({ length: 1 + random.int(3) }, () => this.#call(key, ...anyCall(random, key), host)));
   }
 
-  async readAll(): Promise<Pick<History, "ledgers" | "lives" | "looks">> {
+  async readAll(): Promise<Pick<History, "ledgers" | "lives" | "observations">> {
     const read = async (key: string) =>
       unwrapAnswer(await this.#objects.call(key, "state")) as { life: number; notes: Note[] };
     const ledgers = [...this.keys, ...TELLERS].map(async (key) => [key, (await read(ledgerOf(key))).notes] as const);
@@ -55,7 +55,7 @@ export class ErrandClients implements DowntimeHooks {
     return {
       ledgers: new Map(await Promise.all(ledgers)),
       lives: new Map(await Promise.all(lives)),
-      looks: this.looks,
+      observations: this.observations,
     };
   }
 
@@ -94,7 +94,7 @@ export class ErrandClients implements DowntimeHooks {
       const answer = await (way === "query"
         ? objects.call(key, "life", [], host)
         : objects.watchOnce(key, "life", host));
-      this.looks.push({ key, calledMs, life: Number(unwrapAnswer(answer)) });
+      this.observations.push({ key, calledMs, life: Number(unwrapAnswer(answer)) });
     }
   }
 

@@ -29,7 +29,7 @@ export const SITUATIONS = [
 export type Situation = (typeof SITUATIONS)[number];
 
 /** A query or the first answer of a watch. */
-export interface Look {
+export interface Observation {
   readonly key: string;
   readonly calledMs: number;
   readonly life: number;
@@ -38,7 +38,7 @@ export interface Look {
 /** All times are times of day. */
 export interface History {
   readonly runs: readonly Run[];
-  readonly looks: readonly Look[];
+  readonly observations: readonly Observation[];
   readonly incidents: readonly Incident[];
   /** By the key of the object. */
   readonly ledgers: ReadonlyMap<string, readonly Note[]>;
@@ -48,7 +48,7 @@ export interface History {
   count(situation: Situation): void;
 }
 
-/** The faults and stops that were under way between these times, or had ended shortly before. */
+/** The faults and stops that were in progress between these times, or had ended shortly before. */
 export function incidentsBetween({ incidents }: History, fromMs: number, toMs: number): Incident[] {
   return incidents.filter((one) => one.fromMs <= toMs && fromMs <= one.toMs + RECOVERY_MS);
 }

@@ -1,11 +1,11 @@
 /** Command line of the seeded runs of whole hosts: `npm run sim -- hosts …`. */
 import { clusterMain } from "../seeds/cluster-command.js";
 import type { ClusterRun, ClusterSpec } from "../seeds/cluster-shrink.js";
-import { FAULTS, type Fault, SICK_HOST } from "./nemesis.js";
+import { FAULTS, type Fault, UNHEALTHY_HOST } from "./nemesis.js";
 import { seededRun } from "./seeded-run.js";
 import { STORAGE_FAULTS } from "./storage-faults.js";
 
-const ALL: readonly Fault[] = [...FAULTS, ...STORAGE_FAULTS, SICK_HOST];
+const ALL: readonly Fault[] = [...FAULTS, ...STORAGE_FAULTS, UNHEALTHY_HOST];
 
 async function run({ seed, steps, faults, sessions = 0 }: ClusterSpec): Promise<ClusterRun> {
   const chosen = faults === undefined ? {} : { faults: ALL.filter((fault) => faults.includes(fault)) };

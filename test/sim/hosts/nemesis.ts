@@ -31,8 +31,8 @@ export const FAULTS = [
   "replaceMember",
 ] as const;
 /** The state machine of one host hangs or is slow. Drawn apart from `FAULTS`, so that their seeds keep their runs. */
-export const SICK_HOST = "sickHost";
-export type Fault = (typeof FAULTS)[number] | StorageFault | typeof SICK_HOST;
+export const UNHEALTHY_HOST = "sickHost";
+export type Fault = (typeof FAULTS)[number] | StorageFault | typeof UNHEALTHY_HOST;
 
 export class Nemesis {
   readonly #cluster: SimCluster;
@@ -61,7 +61,7 @@ export class Nemesis {
       members: this.#members,
       calm: () => {
         this.#calm();
-        this.#cure();
+        this.#clearAppFaults();
       },
       note: (what) => this.#note(what),
       hostDied: (host) => clients.hostDied(host),
@@ -77,28 +77,28 @@ export class Nemesis {
     this.#running = false;
     this.#calm();
     this.#note("calm");
-    if (this.#cluster.machines.some(({ sickness }) => sickness.updateMs === Number.POSITIVE_INFINITY)) {
+    if (this.#cluster.machines.some(({ appFaults }) => appFaults.updateMs === Number.POSITIVE_INFINITY)) {
       this.problems.push(...(await whyNotServed(this.#cluster)));
     }
-    this.#cure();
+    this.#clearAppFaults();
     await this.#cluster.world.until(this.storage.finish(), 120_000);
     this.problems.push(...this.storage.problems);
   }
 
-  #cure(): void {
-    for (const { sickness } of this.#cluster.machines) sickness.cure();
+  #clearAppFaults(): void {
+    for (const { appFaults } of this.#cluster.machines) appFaults.clear();
   }
 
-  /** One host is sick at a time, mostly the leader's, until it is restarted or the faults end. */
-  #sicken(drawn: SimMachine): void {
+  /** One host is unhealthy at a time, mostly the leader's, until it is restarted or the faults end. */
+  #makeUnhealthy(drawn: SimMachine): void {
     const { machines, world } = this.#cluster;
-    if (machines.some(({ sickness }) => sickness.updateMs > 0)) return;
+    if (machines.some(({ appFaults }) => appFaults.updateMs > 0)) return;
     const leader = this.#cluster.leaderNow();
-    const { number, host, sickness } =
+    const { number, host, appFaults } =
       leader !== -1 && world.random.next() < 0.7 ? this.#cluster.machine(leader) : drawn;
     if (host === undefined) return;
-    sickness.updateMs = world.random.next() < 0.7 ? Number.POSITIVE_INFINITY : 300;
-    this.#note(`updates on ${number} take ${sickness.updateMs} ms`);
+    appFaults.updateMs = world.random.next() < 0.7 ? Number.POSITIVE_INFINITY : 300;
+    this.#note(`updates on ${number} take ${appFaults.updateMs} ms`);
   }
 
   #calm(): void {
@@ -204,8 +204,8 @@ export class Nemesis {
       case "stall":
         machine.stall(forMs);
         break;
-      case SICK_HOST:
-        this.#sicken(machine);
+      case UNHEALTHY_HOST:
+        this.#makeUnhealthy(machine);
         break;
       case "slowDisk":
         this.slowUntilMs[machine.number] = world.nowMs + forMs;
@@ -285,7 +285,7 @@ export class Nemesis {
   }
 
   #reopen(machine: SimMachine, host: NodeHost): void {
-    machine.sickness.cure();
+    machine.appFaults.clear();
     machine.host = undefined;
     const closing = host.close();
     machine.opening = closing.then(() => host);
@@ -305,7 +305,7 @@ export class Nemesis {
   #restartReplica(machine: SimMachine, host: NodeHost): void {
     const running = host.getNodeHostInfo().clusterInfo.find((info) => info.shardId === SHARD);
     if (running === undefined) return;
-    machine.sickness.cure();
+    machine.appFaults.clear();
     const { replicaId } = running;
     const app = this.#cluster.appOf(machine.number);
     host

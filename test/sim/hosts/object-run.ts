@@ -45,7 +45,7 @@ const LATER_FAULTS: readonly ObjectFault[] = ["feed", "recovery", "correction"];
 
 export interface ObjectRunOptions {
   readonly seed: number;
-  /** Number of faults of hosts. The other faults go on for as long. */
+  /** Number of faults of hosts. The other faults continue for as long. */
   readonly strikes?: number;
   /** Drawn from the seed by default. */
   readonly faults?: readonly ObjectFault[] | undefined;

@@ -10,7 +10,7 @@ function packed(sim: SimCluster, hosts = HOSTS): number[] {
   return hosts.map((host) => sim.host(host).engineStats().packed);
 }
 
-async function rest(sim: SimCluster, hosts = HOSTS): Promise<void> {
+async function untilPacked(sim: SimCluster, hosts = HOSTS): Promise<void> {
   await sim.world.when("all are packed", () => !packed(sim, hosts).includes(0), 20_000);
 }
 
@@ -20,11 +20,11 @@ test("packed replicas serve writes and reads at every member, under the same lea
   await sim.put(leader, "a", "0");
   const { term } = sim.host(leader).stats(SHARD);
   for (const [round, host] of [...HOSTS, ...HOSTS].entries()) {
-    await rest(sim);
+    await untilPacked(sim);
     const beganMs = sim.world.nowMs;
     await sim.put(host, "a", `${round}`);
     assert.ok(sim.world.nowMs - beganMs < 100, "at the first attempt");
-    await rest(sim);
+    await untilPacked(sim);
     assert.equal(await sim.get((host + 1) % 3, "a"), `${round}`);
   }
   assert.equal(sim.host(leader).stats(SHARD).term, term);
@@ -38,7 +38,7 @@ test("reports, statistics, metrics and stale reads leave a replica packed", asyn
   await sim.world.run(500);
   const rows = () => HOSTS.map((host) => ({ ...sim.host(host).getShardInfo(SHARD), progress: [] }));
   const before = rows();
-  await rest(sim);
+  await untilPacked(sim);
   assert.deepEqual(rows(), before);
   const get = encodeKvQuery({ op: "get", key: kvBytes("a") });
   for (const host of HOSTS.map((number) => sim.host(number))) {
@@ -66,10 +66,10 @@ test("packed followers replace a dead leader, and a packed leader serves a membe
   const first = await sim.leader();
   const others = HOSTS.filter((host) => host !== first);
   await sim.put(first, "a", "1");
-  await rest(sim);
+  await untilPacked(sim);
   sim.crash(first);
   await sim.put(await sim.leader(), "a", "2");
-  await rest(sim, others);
+  await untilPacked(sim, others);
   const host = await sim.world.until(sim.openHost(first));
   await sim.world.until(host.startApp(new Map(), false, sim.appOf(first), { shardId: SHARD, replicaId: first + 1 }));
   assert.equal(await sim.get(first, "a"), "2");

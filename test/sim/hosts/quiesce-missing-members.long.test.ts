@@ -18,13 +18,13 @@ async function withAbsentLearner(prepare?: (cluster: SimCluster) => Promise<void
   await cluster.startKv(2);
   const at = await cluster.leader();
   await cluster.put(at, "a", "1");
-  await cluster.world.when("the voters rest", () => [0, 1].every((host) => rests(cluster, host)));
+  await cluster.world.when("the voters quiesce", () => [0, 1].every((host) => isQuiesced(cluster, host)));
   const added = cluster.host(at).syncRequestAddNonVoting(SHARD, 3, cluster.machine(2).address, 0);
   await cluster.world.until(added);
   return cluster;
 }
 
-function rests(cluster: SimCluster, host: number): boolean {
+function isQuiesced(cluster: SimCluster, host: number): boolean {
   return cluster.host(host).stats(SHARD).resting;
 }
 
@@ -41,7 +41,11 @@ test("a member on a host that shares no other shard catches up at any start, wit
     const cluster = await withAbsentLearner();
     await cluster.world.run(afterMs);
     await startLearner(cluster);
-    await cluster.world.when("all rest", () => [0, 1, 2].every((host) => rests(cluster, host)), 20 * ELECTION_MS);
+    await cluster.world.when(
+      "all quiesce",
+      () => [0, 1, 2].every((host) => isQuiesced(cluster, host)),
+      20 * ELECTION_MS,
+    );
     await cluster.close();
   }
 });
@@ -79,11 +83,11 @@ test("while a member on a live host is not started, its leader does not become q
   // steps.
   for (let step = 0; step < 1_000; step++) {
     await world.run(0.5);
-    assert.ok(!rests(cluster, at), `it rests after ${step} steps`);
+    assert.ok(!isQuiesced(cluster, at), `it quiesces after ${step} steps`);
   }
   assert.equal(cluster.host(at).stats(SHARD).term, term);
   cluster.crash(2);
-  await world.when("the voters rest", () => [0, 1].every((host) => rests(cluster, host)), 5 * ELECTION_MS);
+  await world.when("the voters quiesce", () => [0, 1].every((host) => isQuiesced(cluster, host)), 5 * ELECTION_MS);
   await cluster.close();
 });
 
@@ -92,7 +96,7 @@ test("a leader that wakes knows how long a member has been silent, and removes n
   const { world, network, machines } = cluster;
   await cluster.startKv(3);
   await cluster.put(0, "a", "1");
-  await world.when("all rest", () => [0, 1, 2].every((host) => rests(cluster, host)));
+  await world.when("all quiesce", () => [0, 1, 2].every((host) => isQuiesced(cluster, host)));
   await world.run(100 * ELECTION_MS);
   const at = cluster.leaderNow();
   const leader = cluster.host(at);
@@ -110,11 +114,11 @@ test("a leader that wakes knows how long a member has been silent, and removes n
   let woke = 0;
   for (let tick = 0; tick < 300; tick++) {
     await world.run(RTT_MS / 2);
-    if (!rests(cluster, at)) woke += 1;
+    if (!isQuiesced(cluster, at)) woke += 1;
     check();
   }
   assert.ok(woke > 0, "it noticed");
-  assert.ok(rests(cluster, at), "and rests without it");
+  assert.ok(isQuiesced(cluster, at), "and quiesces without it");
   const { configChangeIndex } = leader.stats(SHARD);
   const removal = leader.syncRequestDeleteReplica(SHARD, live + 1, configChangeIndex, { timeoutMs: 1_000 });
   await assert.rejects(world.until(removal), { code: "DL_ERR_UNSAFE" });

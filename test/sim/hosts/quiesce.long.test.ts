@@ -16,14 +16,14 @@ const ELECTION_MS = 10 * RTT_MS;
 const CONFIG: Partial<ReplicaConfig> = { quiesceTicks: 20 };
 const HOSTS = [0, 1, 2];
 
-async function restingCluster(shards: number, options: SimClusterOptions = {}, config = CONFIG): Promise<SimCluster> {
+async function quiescedCluster(shards: number, options: SimClusterOptions = {}, config = CONFIG): Promise<SimCluster> {
   const cluster = await SimCluster.open({ rttMs: RTT_MS, ...options });
   for (let shardId = 1; shardId <= shards; shardId++) await cluster.startKv(3, config, shardId);
-  await cluster.world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === shards));
+  await cluster.world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === shards));
   return cluster;
 }
 
-function restingOf(cluster: SimCluster, host: number): number {
+function countQuiesced(cluster: SimCluster, host: number): number {
   return cluster.machine(host).host?.engineStats().resting ?? 0;
 }
 
@@ -37,7 +37,7 @@ function terms(cluster: SimCluster, shards: number): number[] {
 
 test("idle shards become quiescent: no Raft message, no step, no timer; their members still appear alive", async () => {
   const shards = 12;
-  const cluster = await restingCluster(shards);
+  const cluster = await quiescedCluster(shards);
   const { world } = cluster;
   await world.run(ELECTION_MS);
   const before = HOSTS.map((host) => cluster.host(host).engineStats());
@@ -60,7 +60,7 @@ test("idle shards become quiescent: no Raft message, no step, no timer; their me
 });
 
 test("by default a shard that is written to needs no heartbeats, whatever the pauses between its writes", async () => {
-  const cluster = await restingCluster(1, {}, {});
+  const cluster = await quiescedCluster(1, {}, {});
   const { world, env } = cluster;
   const before = terms(cluster, 1);
   const types = new Set<number>();
@@ -82,19 +82,19 @@ test("by default a shard that is written to needs no heartbeats, whatever the pa
 });
 
 test("writes, reads, membership changes and transfers wake a shard, which then becomes quiescent again", async () => {
-  const cluster = await restingCluster(2);
+  const cluster = await quiescedCluster(2);
   const { world } = cluster;
   const before = terms(cluster, 2);
   await cluster.put(0, "a", "1");
   for (const host of HOSTS) assert.equal(await cluster.get(host, "a"), "1");
-  assert.equal(restingOf(cluster, 0), 1, "the other shard sleeps on");
-  await world.when("it rests again", () => HOSTS.every((host) => restingOf(cluster, host) === 2));
+  assert.equal(countQuiesced(cluster, 0), 1, "the other shard sleeps on");
+  await world.when("it quiesces again", () => HOSTS.every((host) => countQuiesced(cluster, host) === 2));
   assert.deepEqual(terms(cluster, 2), before, "without an election");
   const leader = cluster.leaderNow();
   const target = (leader + 1) % 3;
   const moved = cluster.host(leader).syncRequestLeaderTransfer(SHARD, target + 1, { timeoutMs: 5_000 });
   assert.equal((await world.until(moved)).leaderId, target + 1);
-  await world.when("it rests again", () => HOSTS.every((host) => restingOf(cluster, host) === 2));
+  await world.when("it quiesces again", () => HOSTS.every((host) => countQuiesced(cluster, host) === 2));
   assert.equal(cluster.leaderNow(), target);
   const { moved: count, steppedDown } = await world.until(cluster.host(target).drain({ timeoutMs: 5_000 }));
   assert.ok(count >= 1 && steppedDown === 0, `${count} moved, ${steppedDown} given up`);
@@ -103,7 +103,7 @@ test("writes, reads, membership changes and transfers wake a shard, which then b
 
 test("kill the leader of a quiescent group: the next proposal elects within 3 timeouts (P66)", async () => {
   for (let seed = 1; seed <= 8; seed++) {
-    const cluster = await restingCluster(1, { seed });
+    const cluster = await quiescedCluster(1, { seed });
     const { world } = cluster;
     await world.run(1_000 + seed * 37);
     const leader = cluster.leaderNow();
@@ -122,7 +122,7 @@ test("kill the leader of a quiescent group: the next proposal elects within 3 ti
 
 test("a dead host's shards elect new leaders without a request, and the host rejoins when it returns", async () => {
   const shards = 9;
-  const cluster = await restingCluster(shards);
+  const cluster = await quiescedCluster(shards);
   const { world } = cluster;
   const led = shardsLedBy(cluster, 0, shards);
   const kept = Array.from({ length: shards }, (_, i) => i + 1).filter((shardId) => !led.includes(shardId));
@@ -130,7 +130,7 @@ test("a dead host's shards elect new leaders without a request, and the host rej
   const before = new Map(kept.map((shardId) => [shardId, cluster.leaderNow(shardId)]));
   cluster.crash(0);
   await world.when("new leaders", () => led.every((shardId) => cluster.leaderNow(shardId) > 0), 5 * ELECTION_MS);
-  await world.when("the two rest", () => [1, 2].every((host) => restingOf(cluster, host) === shards));
+  await world.when("the two quiesce", () => [1, 2].every((host) => countQuiesced(cluster, host) === shards));
   for (const [shardId, leader] of before) assert.equal(cluster.leaderNow(shardId), leader, "the others keep theirs");
   const silent = cluster
     .host(cluster.leaderNow())
@@ -140,7 +140,7 @@ test("a dead host's shards elect new leaders without a request, and the host rej
   const terms0 = terms(cluster, shards);
   const back = await world.until(cluster.openHost(0));
   for (let shardId = 1; shardId <= shards; shardId++) await world.until(back.restartReplica(shardId, 1, APPS));
-  await world.when("all three rest", () => HOSTS.every((host) => restingOf(cluster, host) === shards));
+  await world.when("all three quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === shards));
   assert.deepEqual(terms(cluster, shards), terms0, "its return disturbs nobody");
   for (let shardId = 1; shardId <= shards; shardId++) {
     assert.equal(back.stats(shardId).commitIndex, cluster.host(1).stats(shardId).commitIndex);
@@ -155,7 +155,7 @@ function shardsLedBy(cluster: SimCluster, host: number, shards: number): number[
 
 test("a digest mismatch wakes only the affected shards: a leader is stopped, a follower is stopped", async () => {
   const shards = 30;
-  const cluster = await restingCluster(shards);
+  const cluster = await quiescedCluster(shards);
   const { world } = cluster;
   const before = terms(cluster, shards);
   const [stopped = 0] = shardsLedBy(cluster, 0, shards);
@@ -166,20 +166,20 @@ test("a digest mismatch wakes only the affected shards: a leader is stopped, a f
   await world.until(cluster.host(2).stopReplica(followed, 3));
   await world.when("its leader is awake", () => !cluster.host(1).stats(followed).resting, 2 * ELECTION_MS);
   await world.run(ELECTION_MS);
-  assert.equal(restingOf(cluster, 0), shards - 2, "host 0: the stopped one, and the one whose member was stopped");
+  assert.equal(countQuiesced(cluster, 0), shards - 2, "host 0: the stopped one, and the one whose member was stopped");
   await world.run(20 * ELECTION_MS);
   const after = terms(cluster, shards);
   for (let shardId = 1; shardId <= shards; shardId++) {
     if (shardId === stopped) continue;
     assert.equal(after[shardId - 1], before[shardId - 1], `shard ${shardId} was not disturbed`);
-    const rests = cluster.host(1).stats(shardId).resting;
-    assert.equal(rests, shardId !== followed, `shard ${shardId}: a member on a live host does not run`);
+    const isQuiesced = cluster.host(1).stats(shardId).resting;
+    assert.equal(isQuiesced, shardId !== followed, `shard ${shardId}: a member on a live host does not run`);
   }
   await cluster.close();
 });
 
 test("a single restarted follower catches up", async () => {
-  const cluster = await restingCluster(3);
+  const cluster = await quiescedCluster(3);
   const { world } = cluster;
   const [shardId = 0] = shardsLedBy(cluster, cluster.leaderNow(1), 3);
   const leader = cluster.leaderNow(shardId);
@@ -188,7 +188,7 @@ test("a single restarted follower catches up", async () => {
   await world.until(cluster.host(other).stopReplica(shardId, other + 1));
   await cluster.put(leader, "a", "1", shardId);
   await world.until(cluster.host(other).restartReplica(shardId, other + 1, APPS));
-  await world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === 3));
+  await world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === 3));
   assert.equal(cluster.host(other).stats(shardId).appliedIndex, cluster.host(leader).stats(shardId).appliedIndex);
   assert.equal(cluster.host(leader).stats(shardId).term, term);
   await cluster.close();
@@ -196,7 +196,7 @@ test("a single restarted follower catches up", async () => {
 
 test("an isolated host counts as dead for the others, and steps down in the shards that it led", async () => {
   const shards = 6;
-  const cluster = await restingCluster(shards);
+  const cluster = await quiescedCluster(shards);
   const { world, network, machines } = cluster;
   const led = shardsLedBy(cluster, 0, shards);
   assert.ok(led.length > 0);
@@ -206,19 +206,19 @@ test("an isolated host counts as dead for the others, and steps down in the shar
   await world.when("it gave up", () => !led.some(leads), 5 * ELECTION_MS);
   await world.when("others lead", () => led.every((shardId) => cluster.leaderNow(shardId) > 0), 5 * ELECTION_MS);
   network.heal();
-  await world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === shards));
+  await world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === shards));
   await cluster.close();
 });
 
 test("a host after a stall disturbs no shard that it did not lead", async () => {
   const shards = 9;
-  const cluster = await restingCluster(shards);
+  const cluster = await quiescedCluster(shards);
   const { world } = cluster;
   const followed = [1, 2].flatMap((host) => shardsLedBy(cluster, host, shards));
   const before = terms(cluster, shards);
   cluster.machine(0).stall(5_000);
   await world.run(5_000 + 20 * ELECTION_MS);
-  await world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === shards));
+  await world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === shards));
   const after = terms(cluster, shards);
   for (const shardId of followed) assert.equal(after[shardId - 1], before[shardId - 1], `shard ${shardId}`);
   await cluster.close();
@@ -226,7 +226,7 @@ test("a host after a stall disturbs no shard that it did not lead", async () => 
 
 test("hosts that stalled together do not count each other as dead", async () => {
   const shards = 9;
-  const cluster = await restingCluster(shards, {}, { ...CONFIG, preVote: false });
+  const cluster = await quiescedCluster(shards, {}, { ...CONFIG, preVote: false });
   const { world } = cluster;
   const before = terms(cluster, shards);
   // Once with a turn pending before the first tick, and once without.
@@ -251,11 +251,11 @@ test("a returning non-voting member wakes the shard that became quiescent withou
   const learner = { shardId: SHARD, replicaId: 3, isNonVoting: true, ...CONFIG };
   await world.until(leader.syncRequestAddNonVoting(SHARD, 3, cluster.machine(2).address, 0));
   await world.until(cluster.host(2).startApp(new Map(), true, KV, learner));
-  await world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === 1));
+  await world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === 1));
   cluster.crash(2);
   await world.run(2 * ELECTION_MS);
   await cluster.put(at, "a", "2");
-  await world.when("the voters rest", () => [0, 1].every((host) => restingOf(cluster, host) === 1));
+  await world.when("the voters quiesce", () => [0, 1].every((host) => countQuiesced(cluster, host) === 1));
   await world.until(cluster.openHost(2));
   const { commitIndex } = leader.stats(SHARD);
   await world.when("it has all", () => cluster.host(2).stats(SHARD).commitIndex === commitIndex, 20 * ELECTION_MS);
@@ -272,12 +272,12 @@ test("with quiesce off on one host, or on all, no shard becomes quiescent", asyn
       const config = { ...CONFIG, shardId: SHARD, replicaId: host + 1, quiesce: !off.includes(host) };
       await cluster.world.until(cluster.host(host).startApp(members, false, app, config));
     }
-    let rested = 0;
+    let quiesced = 0;
     for (let tick = 0; tick < 60 * 10; tick++) {
       await cluster.world.run(RTT_MS);
-      for (const host of HOSTS) rested += restingOf(cluster, host);
+      for (const host of HOSTS) quiesced += countQuiesced(cluster, host);
     }
-    assert.equal(rested, 0);
+    assert.equal(quiesced, 0);
     await cluster.close();
   }
 });
@@ -288,14 +288,14 @@ test("quiesce can be enabled and disabled while a shard runs", async () => {
   await cluster.startKv(3, { quiesce: false });
   await world.run(10 * ELECTION_MS);
   for (const host of HOSTS) {
-    assert.equal(restingOf(cluster, host), 0);
+    assert.equal(countQuiesced(cluster, host), 0);
     cluster.host(host).reloadConfig(SHARD, { quiesce: true });
   }
-  await world.when("all rest", () => HOSTS.every((host) => restingOf(cluster, host) === 1), 20 * ELECTION_MS);
+  await world.when("all quiesce", () => HOSTS.every((host) => countQuiesced(cluster, host) === 1), 20 * ELECTION_MS);
   const follower = (cluster.leaderNow() + 1) % 3;
   cluster.host(follower).reloadConfig(SHARD, { quiesce: false });
   await cluster.put(0, "a", "1");
   await world.run(10 * ELECTION_MS);
-  assert.equal(restingOf(cluster, cluster.leaderNow()), 0, "a member's host does not watch");
+  assert.equal(countQuiesced(cluster, cluster.leaderNow()), 0, "a member's host does not watch");
   await cluster.close();
 });

@@ -7,7 +7,7 @@ import type { ClusterInfo } from "../../../nodehost/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { Clients, KEYS } from "./clients.js";
 import { type DiskKv, diskKvApp } from "./disk-kv.js";
-import { FAULTS, type Fault, Nemesis, SICK_HOST } from "./nemesis.js";
+import { FAULTS, type Fault, Nemesis, UNHEALTHY_HOST } from "./nemesis.js";
 import { KV, SHARD, SimCluster } from "./sim-cluster.js";
 import { STORAGE_FAULTS, type StorageFault } from "./storage-faults.js";
 import { drawShape, MARK, WitnessWatch } from "./witness.js";
@@ -65,7 +65,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
       return slow && writes ? cluster.world.random.next() * 300 : 0.05 + cluster.world.random.next() * 0.5;
     },
     hostOptions: (machine) => {
-      machine.app ??= machine.sickness.infect(onDisk ? diskKvApp(machine.disk, (made) => machines.push(made)) : KV);
+      machine.app ??= machine.appFaults.wrap(onDisk ? diskKvApp(machine.disk, (made) => machines.push(made)) : KV);
       return {
         apps: [machine.app],
         onFatal: (error) => late.nemesis?.hostFailed(machine, error),
@@ -80,7 +80,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   const some = STORAGE_FAULTS.filter(() => disks.next() < 0.15);
   // With two voters either one may be the only replica with acknowledged data, so no disk may be lost.
   if (shape.voters > 2) drawn.push(...some);
-  if (disks.next() < 0.3) drawn.push(SICK_HOST);
+  if (disks.next() < 0.3) drawn.push(UNHEALTHY_HOST);
   for (const { number } of cluster.machines) await world.until(cluster.openHost(number));
   // In every third run the shard becomes quiescent whenever its clients pause.
   const quiesceTicks = seed % 3 === 0 ? 2 : 100;

@@ -90,8 +90,8 @@ export class SimChildren {
     const app = defined(this.#apps.get(host), "the app of a host");
     if (fate === "open") {
       const on = { host, apps: new Map([[app.name, app]]), env: envOf(host) };
-      const order = { kind: "createChildren", replicaId: 0, parentShardId, splitId, settings: SETTINGS } as const;
-      return await createChildReplicas(on, { ...order, children });
+      const request = { kind: "createChildren", replicaId: 0, parentShardId, splitId, settings: SETTINGS } as const;
+      return await createChildReplicas(on, { ...request, children });
     }
     // A host that has missed the split gets a snapshot from the leader.
     for (const { shardId, replicaId } of children.filter((child) => host.machineOf(child.shardId) === undefined)) {

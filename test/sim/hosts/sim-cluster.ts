@@ -30,7 +30,7 @@ import type { SimKnobs } from "../../../nodehost/testkit/transport/sim-world.js"
 import { type Env, type Logger, silentLogger } from "../../../shared/env/env.js";
 import { SimCheckpointDisk } from "../../kit/logdb/sim-checkpoint.js";
 import { VirtualWorld } from "../../kit/virtual-world.js";
-import { Sickness } from "./sickness.js";
+import { AppFaults } from "./app-faults.js";
 
 export const SHARD = 1;
 export const KV = kvApp();
@@ -72,8 +72,8 @@ export class SimMachine {
   readonly address: string;
   readonly disk: SimDisk;
   readonly checkpoints: SimCheckpointDisk;
-  /** Affects the apps that were passed to its `infect`. */
-  readonly sickness: Sickness;
+  /** Affects the apps that were passed to its `wrap`. */
+  readonly appFaults: AppFaults;
   readonly memory = new MemoryLogStore();
   /** Errors given to `onFatal`, over all starts. */
   readonly fatal: unknown[] = [];
@@ -92,8 +92,8 @@ export class SimMachine {
   /** Set while `open` is running. */
   opening: Promise<NodeHost> | undefined;
 
-  constructor(number: number, disk: SimDisk, checkpoints: SimCheckpointDisk, sickness: Sickness) {
-    this.sickness = sickness;
+  constructor(number: number, disk: SimDisk, checkpoints: SimCheckpointDisk, appFaults: AppFaults) {
+    this.appFaults = appFaults;
     this.number = number;
     this.address = `host-${number}.sim:7500`;
     this.disk = disk;
@@ -148,7 +148,7 @@ export class SimCluster {
         number,
         disk,
         new SimCheckpointDisk({ timers: env.timers, latencyMs: quick }),
-        new Sickness(env.timers),
+        new AppFaults(env.timers),
       );
     };
     this.machines = Array.from({ length: options.hosts ?? 3 }, (_, number) => makeMachine(number));
@@ -249,11 +249,11 @@ export class SimCluster {
     });
   }
 
-  /** Power loss: the host stops at once, and its disk keeps everything synced and a random part of the rest. */
+  /** Power loss: the host stops immediately, and its disk keeps everything synced and a random part of the rest. */
   crash(number: number): void {
     const machine = this.machine(number);
     machine.kill();
-    machine.sickness.processEnded();
+    machine.appFaults.processEnded();
     machine.transport?.close().catch(() => {});
     machine.disk.crash(() => this.world.random.next());
     machine.checkpoints.crash(() => this.world.random.next());

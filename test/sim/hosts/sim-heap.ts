@@ -6,7 +6,7 @@ import { MEMORY_USE, type MemoryReportingStateMachine } from "../../../shared/ty
 /** The machines take this much more than they estimate. */
 const ESTIMATE_ERROR = 1.08;
 const COLLECTION_MS = 30;
-const LOOK_MS = 100;
+const POLL_MS = 100;
 
 export class SimHeap implements Heap {
   /** The runtime, and the data of the application. */
@@ -26,8 +26,8 @@ export class SimHeap implements Heap {
     this.#timers = timers;
     this.#limitBytes = limitBytes;
     this.otherBytes = otherBytes;
-    // Like V8, it collects by itself only when half of the remaining room is used.
-    timers.every(LOOK_MS, () => this.usedBytes() >= (this.#collectedBytes + limitBytes) / 2 && this.#collect());
+    // Like V8, it collects by itself only when half of the remaining free space is used.
+    timers.every(POLL_MS, () => this.usedBytes() >= (this.#collectedBytes + limitBytes) / 2 && this.#collect());
   }
 
   /** Counts the machines of the app until they are closed. */
@@ -35,7 +35,7 @@ export class SimHeap implements Heap {
     if (app.kind !== "concurrent") throw new TypeError("only concurrent machines are supported");
     const create: typeof app.create = (shardId, replicaId) => {
       const machine = app.create(shardId, replicaId);
-      if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
+      if (machine instanceof Promise) throw new TypeError("only machines that are created synchronously are supported");
       const close = machine.close.bind(machine);
       machine.close = () => {
         this.#machines.delete(machine as MemoryReportingStateMachine);

@@ -37,7 +37,7 @@ export const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
 const PASSING = ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_HEAP_FULL"];
 const RTT_MS = 20;
 const HANDOVER_MS = 1_000;
-/** Room for a few objects, so that most are read from the disk again. */
+/** Capacity for a few objects, so that most are read from the disk again. */
 const CACHE_BYTES = 8_000;
 /** The budgets of decoded objects in memory, by host. Replicas must agree whether they decode always, often or once. */
 const DECODED_BYTES = [0, CACHE_BYTES, 64 * 1024 * 1024];
@@ -143,7 +143,7 @@ export class SimObjects {
     await this.#start(number, module);
   }
 
-  /** Lets time pass at once, while the hosts run. */
+  /** Lets time pass immediately, while the hosts run. */
   skip(forMs: number): void {
     this.cluster.world.skip(forMs);
     for (const { number } of this.cluster.machines) this.#tellTime(this.cluster.host(number));

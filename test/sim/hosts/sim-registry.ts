@@ -77,7 +77,7 @@ export class SimRegistry {
     };
   }
 
-  /** Goes on with another host when one ends the watch or dies, as a client does. */
+  /** Continues with another host when one ends the watch or dies, as a client does. */
   async *watch(shardId: number, query: Uint8Array, signal?: AbortSignal): AsyncGenerator<WatchedValue<unknown>> {
     const { cluster } = this.#objects;
     const isLeft = (): boolean => signal?.aborted === true;

@@ -18,10 +18,10 @@ const HOSTS = [0, 1, 2];
 const SPLITS_MAX = 3;
 /** A longer pause is aborted. */
 const PAUSE_MAX_MS = 2_500;
-const LOOK_MS = 5;
+const POLL_MS = 5;
 const LATE_MS = 2_000;
 
-type Order = "freeze" | "thaw" | "retire";
+type Step = "freeze" | "thaw" | "retire";
 
 interface Attached {
   readonly objects: SimObjects;
@@ -66,7 +66,7 @@ export class SimSplits {
   async splitWhile(running: () => boolean, incidents: Incident[]): Promise<void> {
     const { objects, registry } = this.#parts;
     const { world, env } = objects.cluster;
-    const looking = env.timers.every(LOOK_MS, () => this.#look());
+    const pollTimer = env.timers.every(POLL_MS, () => this.#checkRanges());
     while (running() && this.counts.published < SPLITS_MAX) {
       await objects.pause(world.random.int(2_000));
       const wide = registry.ranges.filter(({ firstSlot, lastSlot }) => lastSlot - firstSlot > 1000);
@@ -75,7 +75,7 @@ export class SimSplits {
       incidents.push({ fault: "split", fromMs, toMs: world.wallClockMs });
     }
     await Promise.all(this.#background);
-    looking.cancel();
+    pollTimer.cancel();
   }
 
   /** Splits the shard of this key, and repeats that until it is published. */
@@ -92,7 +92,7 @@ export class SimSplits {
   /** Call it when all replicas have caught up. Throws at the first broken invariant. */
   check(): void {
     const { objects, registry } = this.#parts;
-    this.#look();
+    this.#checkRanges();
     assert.deepEqual(this.#problems, []);
     for (const shardId of this.#shardIds) {
       const hasSlots = registry.ranges.some((range) => range.shardId === shardId);
@@ -117,7 +117,7 @@ export class SimSplits {
     let sealedIndex = 0;
     for (; sealedIndex === 0 && !isLate(); await objects.pause(10)) {
       const late = objects.pause(endMs - world.nowMs).then(() => ({ sealedIndex: 0 }));
-      ({ sealedIndex } = await Promise.race([this.#order(parent.shardId, "freeze", { splitId }), late]));
+      ({ sealedIndex } = await Promise.race([this.#send(parent.shardId, "freeze", { splitId }), late]));
     }
     const birth = sealedIndex === 0 ? undefined : this.#createChildren(parent, splitId, sealedIndex);
     const children = birth?.children ?? [];
@@ -130,12 +130,12 @@ export class SimSplits {
     birth.fate = "published";
     this.#shardIds.push(...children.map(({ shardId }) => shardId));
     // A master may fail between any two of these.
-    const delayed = (order: () => Promise<unknown>) =>
-      objects.pause(world.random.int(world.random.int(3) === 0 ? 500 : 10)).then(order);
+    const delayed = (send: () => Promise<unknown>) =>
+      objects.pause(world.random.int(world.random.int(3) === 0 ? 500 : 10)).then(send);
     const named = children.map(({ shardId, firstSlot }) => ({ shardId, firstSlot }));
     await Promise.all([
-      ...children.map(({ shardId }) => delayed(() => this.#order(shardId, "thaw", { splitId }))),
-      delayed(() => this.#order(parent.shardId, "retire", { splitId, children: named })),
+      ...children.map(({ shardId }) => delayed(() => this.#send(shardId, "thaw", { splitId }))),
+      delayed(() => this.#send(parent.shardId, "retire", { splitId, children: named })),
     ]);
   }
 
@@ -164,24 +164,24 @@ export class SimSplits {
     this.#note(`split ${splitId} is aborted`);
     this.counts.aborted += 1;
     if (birth !== undefined) birth.fate = "deleted";
-    await this.#order(parent.shardId, "thaw", { splitId });
+    await this.#send(parent.shardId, "thaw", { splitId });
   }
 
-  /** Gives an order until it is answered. A copy of it arrives later. */
-  #order<Name extends Order>(shardId: number, name: Name, order: Operations[Name][0]): Promise<Operations[Name][1]> {
+  /** Sends a request until it is answered. A copy of it arrives later. */
+  #send<Name extends Step>(shardId: number, name: Name, request: Operations[Name][0]): Promise<Operations[Name][1]> {
     const { objects } = this.#parts;
     const { random } = objects.cluster.world;
-    const late = objects.pause(random.int(LATE_MS)).then(() => objects.deliver(operationCall(shardId, name, order)));
+    const late = objects.pause(random.int(LATE_MS)).then(() => objects.deliver(operationCall(shardId, name, request)));
     // Nobody waits for its answer.
     this.#background.push(late.catch(() => {}));
-    return createOperationCaller((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, order);
+    return createOperationCaller((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, request);
   }
 
   #inBackground(work: Promise<unknown>): void {
     this.#background.push(work.catch((error: unknown) => this.#problems.push(`a child cannot be made: ${error}`)));
   }
 
-  #look(): void {
+  #checkRanges(): void {
     for (const [shardId, seen] of this.#seen) {
       for (const { index, isFrozen } of this.#parts.objects.machines([shardId]))
         if (index > seen.index) Object.assign(seen, { index, isOpen: !isFrozen });

@@ -8,7 +8,7 @@ import { KV, SimCluster, type SimMachine } from "./sim-cluster.js";
 
 const SHARDS = 24;
 /**
- * Processor time of one replica in a turn, and of one message. All shards together keep a host busy for six seconds.
+ * CPU time of one replica in a turn, and of one message. All shards together keep a host busy for six seconds.
  */
 const STEP_MS = 250;
 const MESSAGE_MS = 25;

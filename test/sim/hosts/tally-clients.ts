@@ -79,7 +79,7 @@ export class TallyClients {
     for (const [key, { state, log }] of all) {
       const found = log.flatMap((row) => (row.kind === "hear" ? [] : `${row.kind} ${row.token}`));
       assert.deepEqual(found.sort(), this.#expected.get(key)?.sort(), `all work of ${key} counts once`);
-      if (WATCHED.includes(key)) assert.equal(this.#watched.get(key), state.count, `the watch of ${key} goes on`);
+      if (WATCHED.includes(key)) assert.equal(this.#watched.get(key), state.count, `the watch of ${key} continues`);
     }
     for (const range of this.#registry.ranges) await this.#checkRows(range, all);
   }

@@ -63,7 +63,7 @@ export class TillClients {
     }
   }
 
-  /** Replaces a till by an import, while its charge may be under way. */
+  /** Replaces a till by an import, while its charge may be in flight. */
   async replace(): Promise<void> {
     const key = `replaced ${++this.#tokens}`;
     await this.#pay(key, "effect");

@@ -21,7 +21,7 @@ const WITNESS_ID = 50;
 const STREAM = 7_000_000;
 /** Seeds below this have no witness, so that regression seeds keep reproducing the same runs. */
 const FIRST_SEED = 10_000;
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 /**
  * From `FIRST_SEED` on, 35% of the seeds have a witness: with two voters, or with three for an even number of votes.
@@ -64,7 +64,7 @@ export class WitnessWatch {
       compactionOverhead: 5,
     };
     await world.until(this.#cluster.host(this.#number).startReplica(new Map(), true, undefined, config));
-    this.#look();
+    this.#poll();
   }
 
   /** True if the witness has caught up with the leader. */
@@ -92,8 +92,8 @@ export class WitnessWatch {
     return host?.getNodeHostInfo({ skipLogInfo: true }).clusterInfo.find((info) => info.shardId === SHARD);
   }
 
-  #look(): void {
-    this.#cluster.env.timers.after(LOOK_MS, () => {
+  #poll(): void {
+    this.#cluster.env.timers.after(POLL_MS, () => {
       const infos = this.#cluster.machines.map((machine) => this.#info(machine));
       if (infos[this.#number]?.isLeader === true) this.problems.push("the witness leads");
       const voters = infos.filter((info) => info?.role === "voter");
@@ -101,7 +101,7 @@ export class WitnessWatch {
       const commit = leader?.commit ?? this.#commit;
       if (voters.length === 1 && commit > this.#commit) this.commitsBesideIt += 1;
       this.#commit = commit;
-      this.#look();
+      this.#poll();
     });
   }
 }

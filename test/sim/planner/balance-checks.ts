@@ -133,7 +133,7 @@ export class BalanceChecks {
     else throw new Violation(problem);
   }
 
-  /** True if a host is busy, and leaders have moved in the last seconds after they had come to rest. */
+  /** True if a host is busy, and leaders have moved in the last seconds after they had settled. */
   #hasReliefJustBegun(): boolean {
     const { attempts, hostsInUse, nowMs } = this.#world;
     const [first] = attempts.filter(({ atMs }) => nowMs - atMs < LEADERS_LIMIT_MS / 2);

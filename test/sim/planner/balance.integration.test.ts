@@ -8,7 +8,7 @@ import { balanceRun, OPERATIONS_PER_RUN } from "./balance-run.js";
 const SERIAL_DEATHS_SEED = 3_256;
 
 for (const seed of new Set([SERIAL_DEATHS_SEED, ...seedsOf(24, 300)])) {
-  test(`leaders and replicas are balanced in time after ordinary operations, and then rest: seed ${seed}`, () => {
+  test(`leaders and replicas are balanced in time after ordinary operations, and then settle: seed ${seed}`, () => {
     assert.deepEqual(balanceRun({ seed, steps: OPERATIONS_PER_RUN }).problems, []);
   });
 }

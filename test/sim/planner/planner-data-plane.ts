@@ -180,7 +180,7 @@ export class WorldModel {
     }
   }
 
-  /** The state of the export does not matter here: the shard begins anew with a higher lineage. */
+  /** The state of the export does not matter here: the shard starts again with a higher lineage. */
   #restore(host: WorldHost, shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): string {
     const { replicaId, lineage } = action;
     const shard = this.shards.get(shardId);

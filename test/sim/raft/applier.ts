@@ -23,7 +23,7 @@ export class Applier implements ApplierPort {
   hash = 0;
   membership: Membership = emptyMembership();
   sessions: SessionTable;
-  /** Only for an on-disk state machine; created anew at each start. */
+  /** Only for an on-disk state machine; created again at each start. */
   disk: DiskSide | undefined;
   /** Number of application entries that changed the state machine. */
   updates = 0;

@@ -26,7 +26,7 @@ export class NodeClock {
     return Math.ceil((clockMs - this.#offset) / this.#rate);
   }
 
-  /** Jumps ahead by `byMs`; a negative value makes the clock stand still for that long. */
+  /** Jumps ahead by `byMs`; a negative value makes the clock stall for that long. */
   jump(byMs: number): void {
     this.#offset += byMs;
   }

@@ -145,8 +145,8 @@ class Row {
     for (let x = left + 1; x < right; x++) this.#cells[x] = this.#taken.has(x) ? "┼" : "─";
     const head = start < end ? right - 1 : left + 1;
     this.#cells[head] = lost ? "✗" : start < end ? "▶" : "◀";
-    const room = right - left - 5;
-    this.#write(left + 3, label.slice(0, room));
+    const labelWidth = right - left - 5;
+    this.#write(left + 3, label.slice(0, labelWidth));
   }
 
   /** Writes a text beside a node's line; returns false if the place is taken. */

@@ -63,7 +63,7 @@ export interface NodeDisk extends Readonly<Pick<DurableState, "hardState" | "log
   readonly incarnation: number;
   /** Writes the first log entries of an initial member before its first start; all of them are committed. */
   bootstrap(block: EntryBlock): void;
-  /** Counts a start and reads the durable state. Calls `ready` at once or later, but not if the node crashes first. */
+  /** Counts a start and reads the durable state. Calls `ready` now or later, but not if the node crashes first. */
   open(ready: () => void): void;
   /** Reads entries that the core does not hold in memory. */
   reader(): LogReader;
@@ -90,7 +90,7 @@ export interface NodeDisk extends Readonly<Pick<DurableState, "hardState" | "log
   proven(): void;
 }
 
-/** Snapshot files of a node. Callbacks run at once or later, and never after a crash. */
+/** Snapshot files of a node. Callbacks run immediately or later, and never after a crash. */
 export interface NodeSnapshots {
   /**
    * Saves the state of the machine. Calls `done` when the file is complete and has its final name, or with undefined if

@@ -75,7 +75,7 @@ export class IsolatedMembers {
       return;
     }
     leader.desk.transfer(target);
-    network.deafen(leader.id, forMs);
+    network.blockIncoming(leader.id, forMs);
   }
 
   #every(meanMs: number, call: () => void): void {

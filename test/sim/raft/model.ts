@@ -158,7 +158,7 @@ export interface SimNode {
   /** The nemesis sets this to crash the node after the current input. */
   crashSoon: boolean;
   readonly seen: Seen;
-  /** Created anew at each start. */
+  /** Created again at each start. */
   readonly pulse: PulsePort;
   readonly membership: Membership;
   readonly incarnation: number;
@@ -167,12 +167,12 @@ export interface SimNode {
   start(): void;
   crash(why: string): void;
   retire(): void;
-  /** Stops the replica for good, as a host does with a replica whose data is damaged. */
+  /** Stops the replica permanently, as a host does with a replica whose data is damaged. */
   refuse(why: string): void;
   clock(): TimeMs;
   /** The world time, after the present, at which the node's clock reads `clockMs`. */
   timeOf(clockMs: TimeMs): number;
-  /** The clock jumps ahead by `byMs`, or stands still for that long if it is negative. */
+  /** The clock jumps ahead by `byMs`, or stalls for that long if it is negative. */
   jumpClock(byMs: number): void;
   receive(message: Message): void;
   propose(body: BlockBody): void;
@@ -182,7 +182,7 @@ export interface SimNode {
   unreachable(id: ReplicaId): void;
   recordSnapshot(meta: SnapshotMeta, compactTo: Index): void;
   touched(): void;
-  /** Ends a freeze. Postponed events may run late, but the node's timers are armed again at once. */
+  /** Ends a freeze. Postponed events may run late, but the node's timers are armed again immediately. */
   thaw(): void;
   postponed(time: number): void;
 }
@@ -254,7 +254,7 @@ export interface NetworkPort {
   /** Cuts all links of a node for a while. */
   isolate(id: ReplicaId, forMs: number): void;
   /** Cuts all links to a node for a while: it can send but not receive. */
-  deafen(id: ReplicaId, forMs: number): void;
+  blockIncoming(id: ReplicaId, forMs: number): void;
   heal(): void;
 }
 

@@ -201,7 +201,7 @@ export class Network implements NetworkPort {
     this.#cutAll(id, forMs, true);
   }
 
-  deafen(id: ReplicaId, forMs: number): void {
+  blockIncoming(id: ReplicaId, forMs: number): void {
     this.#cutAll(id, forMs, false);
   }
 

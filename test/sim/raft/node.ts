@@ -172,7 +172,7 @@ export class ReplicaNode implements SimNode {
     this.machine?.crash(this.random);
   }
 
-  /** Stops the replica for good because it was removed. */
+  /** Stops the replica permanently because it was removed. */
   retire(): void {
     this.retired = true;
     if (this.core !== undefined) this.desk.close();
@@ -392,7 +392,7 @@ export class ReplicaNode implements SimNode {
     }
     world.trace.event(world.now, EventKind.Timer, this.id, undefined);
     world.steps += 1;
-    this.pulse.rest();
+    this.pulse.tryQuiesce();
     core.tick(now);
     world.checks.ticked(this);
     this.touched();

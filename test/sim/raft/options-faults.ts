@@ -43,7 +43,7 @@ export interface FaultOptions {
   readonly swizzleEveryMs: number;
   /** Any earlier message is delivered again; probability per message sent. */
   readonly oldReplayChance: number;
-  // A node's clock jumps ahead, or stands still, by up to `clockJumpMs`.
+  // A node's clock jumps ahead, or stalls, by up to `clockJumpMs`.
   readonly clockJumpEveryMs: number;
   readonly clockJumpMs: number;
   // Storms: many membership changes, or transfers, in a short time.

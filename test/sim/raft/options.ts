@@ -180,7 +180,7 @@ export function drawOptions(seed: number, steps: number): SimOptions {
     ...drawStorage(new Prng(seed, 7), T),
     ...drawProtocol(seed, T),
     ...drawFaults(seed, T),
-    ...drawRest(new Prng(seed, 4), T),
+    ...drawQuiescence(new Prng(seed, 4), T),
     ...drawRequests(new Prng(seed, 9), T),
   };
 }
@@ -199,7 +199,7 @@ function drawTransfers(r: Prng, T: number) {
 }
 
 /** `quiesceAfterMs` is often so short that the shard becomes quiescent between two requests. */
-function drawRest(r: Prng, T: number) {
+function drawQuiescence(r: Prng, T: number) {
   return { quiesceAfterMs: r.chance(0.4) ? r.logRange(1, 4 * T) : 0 };
 }
 

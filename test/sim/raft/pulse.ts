@@ -58,7 +58,7 @@ export class PulseWatch implements PulsePort {
   }
 
   /** A leader that may become quiescent does so instead of sending another heartbeat. */
-  rest(): void {
+  tryQuiesce(): void {
     const { core, world } = this.#node;
     if (core?.role !== "leader" || world.options.quiesceAfterMs === 0) return;
     const notified = new Set([...this.#heard.keys()].filter((id) => this.#hostOf(id) === "watching"));
@@ -149,7 +149,7 @@ export class PulseWatch implements PulsePort {
 }
 
 /** True if every member is quiescent. */
-export function allRest(world: World): boolean {
+export function allQuiesced(world: World): boolean {
   for (const node of world.nodes.values()) {
     if (roleOf(world.ledger.membership, node.id) !== undefined && node.core?.quiesced !== true) return false;
   }

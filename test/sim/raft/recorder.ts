@@ -59,7 +59,7 @@ export class Recorder {
     const lives = new Map<number, Life>();
     for (const node of this.#world.nodes.values()) {
       const before = this.#seen.get(node.id);
-      const now = look(node);
+      const now = snapshotOf(node);
       this.#seen.set(node.id, now);
       lives.set(node.id, !now.up ? "down" : node.frozenUntil > line.time ? "frozen" : "up");
       const text = before === undefined ? "" : difference(before, now);
@@ -70,7 +70,7 @@ export class Recorder {
   }
 }
 
-function look(node: SimNode): Snapshot {
+function snapshotOf(node: SimNode): Snapshot {
   const { core, disk, applier } = node;
   return {
     up: core !== undefined,

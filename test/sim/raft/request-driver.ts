@@ -243,7 +243,7 @@ export class RequestDriver implements RequestDriverPort {
     this.#armTick();
   }
 
-  /** After a freeze, a postponed tick runs at once. */
+  /** After a freeze, a postponed tick runs immediately. */
   thawed(): void {
     this.#tickAt = 0;
     this.#armTick();

@@ -4,7 +4,7 @@ import { addFaults, type Fault } from "./fault-counts.js";
 import { Liveness } from "./liveness.js";
 import { type CoreFactory, Violation, type World } from "./model.js";
 import { drawOptions, type SimOptions } from "./options.js";
-import { RestPhase } from "./rest.js";
+import { QuiescencePhase } from "./quiescence.js";
 import type { TraceSink } from "./trace.js";
 import { SimulatedWorld } from "./world.js";
 
@@ -97,7 +97,7 @@ export async function runSeed(request: RunRequest): Promise<RunResult> {
     if (world.stirred) await world.settle();
     while (world.steps < steps && world.step()) if (world.stirred) await world.settle();
     await new Liveness(world).run();
-    await new RestPhase(world).run();
+    await new QuiescencePhase(world).run();
   } catch (error) {
     failure = error;
   }

@@ -149,13 +149,13 @@ export class WalDisk extends DurableState implements NodeDisk {
     throw new Violation("W1", `node ${this.#node.id} recovered ${differences.join("; or ")}`);
   }
 
-  get #sound(): boolean {
+  get #isUndamaged(): boolean {
     return this.damaged === undefined && this.#latent === undefined;
   }
 
   /** Refuses to run. It is a violation if this disk was never damaged. */
   #refuse(why: string): never {
-    if (this.#sound) throw new Violation("W1", `node ${this.#node.id}, which is sound, finds ${why}`);
+    if (this.#isUndamaged) throw new Violation("W1", `node ${this.#node.id}, which is undamaged, finds ${why}`);
     throw new Refused(why);
   }
 
@@ -375,7 +375,7 @@ export class WalDisk extends DurableState implements NodeDisk {
     const { world } = this.#node;
     const why = `${what}: ${errorText(error)}`;
     if (error instanceof Refused || (this.#db === undefined && isDamage(error))) {
-      if (this.#sound) world.fail(new Violation("W1", `node ${this.#node.id}, which is sound: ${why}`));
+      if (this.#isUndamaged) world.fail(new Violation("W1", `node ${this.#node.id}, which is undamaged: ${why}`));
       world.ledger.faults.add("damageFound");
       world.after(0, EventKind.Nemesis, this.#node, () => this.#node.refuse(why));
     } else if (isOpError(error) || error instanceof FatalStorageError) {

@@ -54,7 +54,7 @@ async function run(soak: Soak, { minutes, workers }: Settings): Promise<void> {
     process.off("SIGINT", end).off("SIGTERM", end);
   };
   const timer = setTimeout(end, lengthMs);
-  // The first signal ends the soak and prints the results so far; a second one ends the process at once.
+  // The first signal ends the soak and prints the results so far; a second one ends the process immediately.
   process.on("SIGINT", end).on("SIGTERM", end);
   const format = "soak {bar} {percentage} % | {seeds} seeds, {steps} M steps, {failed} failed | {duration_formatted}";
   const bar = new SingleBar({ format, noTTYOutput: true, notTTYSchedule: 60_000, hideCursor: true }, Presets.rect);

@@ -70,7 +70,7 @@ function badlySpread(system: SimSystem, spec: ShardSpec, hosts: readonly HostId[
   return new Set(used).size < possible ? `zones ${used.join(" ")}, living hosts in ${up.join(" ")}` : "";
 }
 
-/** Why the shard refuses writes for lack of room; "" if it does not, or has no leader. */
+/** Why the shard refuses writes for lack of free space; "" if it does not, or has no leader. */
 export function whyRefusesWrites({ system, ledger }: CalmSight, shardId: ShardId): string {
   const m = ledger.newest(shardId);
   const leader = ledger.leaderOf(shardId);
@@ -91,7 +91,7 @@ function hasFullDisk(system: SimSystem, hostId: HostId): boolean {
 }
 
 /** V10: a shard that refuses writes, or has a member on a full disk; "" if there is none. */
-export function withoutRoom(sight: CalmSight): string {
+export function whyLacksSpace(sight: CalmSight): string {
   if (sight.system.sizes === undefined) return "";
   for (const { shardId, tombstone, confirmed } of records(sight) ?? []) {
     if (tombstone || confirmed === undefined) continue;
@@ -134,7 +134,7 @@ export function openOperations({ system }: CalmSight): string {
 
 /**
  * Number of voters of each shard that need a replacement from now on: lost or missing ones, ones being added, and ones
- * on a host that was draining or sick (`leaving`), because masters may act before they learn that this has ended.
+ * on a host that was draining or unhealthy (`leaving`), because masters may act before they learn that this has ended.
  */
 export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined>): ReadonlyMap<ShardId, Need> {
   const { ledger, system } = sight;
@@ -178,11 +178,11 @@ export function movedTooMuch(
     // The last answer of the planner module may outlive the faults.
     if (need === undefined || usesPlannerModule(spec)) continue;
     const onFailing = need.others.filter((hostId) => failing.has(hostId)).length;
-    // An order that was under way when the faults ended.
-    const ordered = (sight.system.leader()?.master.store.view().history ?? []).filter(
+    // An admin request that was in flight when the faults ended.
+    const requested = (sight.system.leader()?.master.store.view().history ?? []).filter(
       (one) => one.shardId === shardId && one.operationId >= need.nextOperationId && one.reason.includes("requested"),
     );
-    const count = need.count + onFailing + ordered.length + Math.max(0, spec.voters - need.before.size);
+    const count = need.count + onFailing + requested.length + Math.max(0, spec.voters - need.before.size);
     const fresh = [...(sight.ledger.newest(shardId)?.voters.keys() ?? [])].filter((id) => !need.before.has(id));
     if (fresh.length > count) return `V5: shard ${shardId} got ${fresh.length} new voters, ${count} would do`;
   }

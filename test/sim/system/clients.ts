@@ -57,7 +57,7 @@ export class Clients {
     this.#pause(shardId);
   }
 
-  /** Gives some of the shards real data, so that a thin line delays their copies. Must be called before any fault. */
+  /** Gives some of the shards real data, so that a slow link delays their copies. Must be called before any fault. */
   async fill(shardIds: readonly ShardId[]): Promise<void> {
     const { cluster, world } = this.#system;
     for (const shardId of shardIds.filter(() => world.random.next() < 0.5)) {

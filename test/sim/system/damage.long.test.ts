@@ -28,7 +28,7 @@ async function begun(given: Partial<SystemOptions>) {
   const read = (number: number) => () => cluster.host(number).staleRead(SHARD, QUERY);
   /** Damages the replica on this host, and lets a read find that. Returns the replica's id. */
   const damage = (number: number, code = "DL_ERR_SHARD_NOT_READY"): number => {
-    cluster.machine(number).sickness.damage(SHARD);
+    cluster.machine(number).appFaults.damage(SHARD);
     assert.throws(read(number), { code });
     return info(number)?.replicaId ?? assert.fail();
   };
@@ -57,7 +57,7 @@ test("a damaged leader transfers leadership, is reported, and is replaced withou
 test("a snapshot finds damage, too", async () => {
   const { system, world, first, info, isHealedOf, assertSafe } = await begun({});
   const replicaId = info(first)?.replicaId ?? assert.fail();
-  system.cluster.machine(first).sickness.damage(SHARD);
+  system.cluster.machine(first).appFaults.damage(SHARD);
   await assert.rejects(world.until(system.cluster.host(first).syncRequestSnapshot(SHARD)), /damaged/);
   await world.when("it is replaced", isHealedOf([replicaId]), 15_000);
   assertSafe();

@@ -117,7 +117,7 @@ export class SimKeyspace {
   }
 
   /** Asks for the split of one shard, or for one more shard. Resolves to false if the masters refuse. */
-  async orderSplit(mayGrow = true): Promise<boolean> {
+  async requestSplit(mayGrow = true): Promise<boolean> {
     const { random } = this.#system.world;
     const ranges = this.#ranges();
     if (ranges.length >= SHARDS_MAX) return false;
@@ -198,7 +198,7 @@ export class SimKeyspace {
         await this.#pause(world.random.next() * 30 * options.rttMs);
       }
     } catch (error) {
-      // After so long an outage the call may or may not have run, and its client cannot go on.
+      // After so long an outage the call may or may not have run, and its client cannot continue.
       if (isOpError(error) && error.code === "DL_ERR_CALL_EXPIRED") await this.#recount(key);
       else this.#problems.push(`a call of ${key} failed: ${String(error)}`);
     }

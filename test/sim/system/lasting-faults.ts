@@ -16,7 +16,7 @@ export type Lasting =
   | { readonly kind: (typeof PERIODIC)[number]; readonly wellMs: number; readonly illMs: number }
   /** `deaf`: no Raft message reaches the machine. `mute`: none leaves it. */
   | { readonly kind: "dead" | "deaf" | "mute" | "noBus" | "noSubscription" | "crashesInCopies" | "stalled" }
-  /** The replicas that the host has at first. Those that it gets later are sound. */
+  /** The replicas that the host has at first. Those that it gets later are healthy. */
   | { readonly kind: "damaged" }
   | { readonly kind: "slowDisk"; readonly rtts: number }
   | { readonly kind: "thinLine"; readonly bytesPerSecond: number };
@@ -32,8 +32,8 @@ export interface FaultyRun {
   kill(number: number): void;
 }
 
-/** The arrival of a declared size takes this many times as long behind a thin line. */
-const THIN_FACTOR = 1_000;
+/** The arrival of a declared size takes this many times as long behind a slow link. */
+const SLOW_LINK_FACTOR = 1_000;
 const SETS_TRIED = 4;
 
 /** Tries a few sets of hosts, and takes the one with which the promise covers the most shards that need a repair. */
@@ -106,7 +106,7 @@ export class LastingFaults {
       system.slowRtts.set(number, fault.rtts);
       system.slowUntilMs.set(number, Number.POSITIVE_INFINITY);
     } else if (fault.kind === "thinLine") {
-      system.copyFactors.set(number, THIN_FACTOR);
+      system.copyFactors.set(number, SLOW_LINK_FACTOR);
       system.cluster.network.throttle(system.cluster.machine(number).address, fault.bytesPerSecond);
     } else {
       // Repeated, because a process that starts again would be rid of the fault.
@@ -121,7 +121,7 @@ export class LastingFaults {
     if (kind === "dead") this.#run.kill(number);
     else if (kind === "noBus") system.unlink(number);
     else if (kind === "crashesInCopies") this.#crashInCopy(number);
-    else if (kind === "stalled") system.cluster.machine(number).sickness.updateMs = Number.POSITIVE_INFINITY;
+    else if (kind === "stalled") system.cluster.machine(number).appFaults.updateMs = Number.POSITIVE_INFINITY;
   }
 
   /** The reads stand for the background check, which finds the damage before a client or a copy does. */
@@ -129,7 +129,7 @@ export class LastingFaults {
     const { cluster, timing } = this.#system;
     const machine = cluster.machine(number);
     const shardIds = [...this.#run.ledger.shards];
-    for (const shardId of shardIds) machine.sickness.damage(shardId);
+    for (const shardId of shardIds) machine.appFaults.damage(shardId);
     cluster.env.timers.every(timing.downMs, () => {
       for (const shardId of shardIds) {
         try {

@@ -17,7 +17,7 @@ import type { SimSystem } from "./system.js";
 /** Length of the phase before the faults that stay. */
 export const LASTING_EVENTS = 5_000;
 
-/** The times of the promise, as multiples of `downAfter`. In the simulator a sound copy takes less than one. */
+/** The times of the promise, as multiples of `downAfter`. In the simulator a healthy copy takes less than one. */
 const BEGINS_WITHIN = 10;
 const PER_FAULTY_TARGET = 4;
 const BEHIND_MAX = 2;
@@ -63,23 +63,25 @@ function mustLeave(system: SimSystem, hostId: HostId, fault: Lasting): boolean {
   }
 }
 
-/** True if the shard has a quorum of sound members, and there are sound hosts for all members that it should have. */
+/** True if the shard has a healthy quorum, and there are healthy hosts for all members that it should have. */
 export function isPromised(sight: CalmSight, faults: LastingByMachine, shardId: ShardId): boolean {
   const { system, ledger } = sight;
   const db = system.leader()?.master.store.view();
   const shard = db?.shards.get(shardId);
   if (db === undefined || shard === undefined || shard.tombstone) return false;
-  const isSound = (hostId: HostId): boolean => !faults.has(system.numberOf(hostId));
-  const usable = [...db.hosts.values()].filter(({ hostId, draining }) => isSound(hostId) && !draining);
+  const isHealthy = (hostId: HostId): boolean => !faults.has(system.numberOf(hostId));
+  const usable = [...db.hosts.values()].filter(({ hostId, draining }) => isHealthy(hostId) && !draining);
   if (usable.length < shard.spec.voters + shard.spec.nonVotings) return false;
   if (seemsToCrashHosts(sight, faults, shardId)) return false;
   const m = ledger.newest(shardId);
   if (m === undefined) {
-    const able = shard.bootstrap.filter((p) => isSound(p.hostId) && db.hosts.get(p.hostId)?.dataSetId === p.dataSetId);
+    const able = shard.bootstrap.filter(
+      (p) => isHealthy(p.hostId) && db.hosts.get(p.hostId)?.dataSetId === p.dataSetId,
+    );
     return 2 * able.length > shard.bootstrap.length;
   }
   const hasData = ([id, hostId]: readonly [ReplicaId, HostId]): boolean =>
-    isSound(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
+    isHealthy(hostId) && shard.dataSets.get(id) === system.host(hostId)?.identity.dataSetId;
   return [...m.voters].filter(hasData).length >= quorumSize(m);
 }
 
@@ -91,8 +93,8 @@ function seemsToCrashHosts({ system }: CalmSight, faults: LastingByMachine, shar
   return kinds.filter((kind) => kind === "crashLoop" || kind === "crashesInCopies" || kind === "dead").length > 1;
 }
 
-/** Why a promised shard is not at strength; "" if all are. */
-export function whyNotAtStrength(sight: CalmSight, faults: LastingByMachine): string {
+/** Why a promised shard is under-replicated; "" if none is. */
+export function whyUnderReplicated(sight: CalmSight, faults: LastingByMachine): string {
   const shards = records(sight);
   if (shards === undefined) return "V11: no master leads";
   for (const shard of shards) {
@@ -108,12 +110,12 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
   const { shardId, spec, operationId } = shard;
   const m = ledger.newest(shardId);
   if (m === undefined) return "it does not exist";
-  // A move behind a thin line may crawl on, because the shard has all its members meanwhile.
+  // A move behind a slow link may crawl on, because the shard has all its members meanwhile.
   const operation = system.leader()?.master.store.view().operations.get(operationId);
   const target = operation?.kind === "move" ? stepTargetOf(operation, "join") : undefined;
   const ends = target === undefined ? [] : [system.numberOf(target.hostId), ledger.leaderOf(shardId) ?? -1];
-  const isThin = ends.some((number) => faults.get(number)?.kind === "thinLine");
-  const crawling = isThin && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;
+  const hasSlowLink = ends.some((number) => faults.get(number)?.kind === "thinLine");
+  const crawling = hasSlowLink && m.nonVotings.has(target?.replicaId ?? 0) ? target?.replicaId : undefined;
   if (operationId !== 0 && crawling === undefined) return `operation ${operationId} goes on: ${textOf(m)}`;
   const nonVotings = m.nonVotings.size - Number(crawling !== undefined);
   if (m.voters.size !== spec.voters || nonVotings !== spec.nonVotings) return `its members are ${textOf(m)}`;
@@ -122,8 +124,8 @@ function whyShardIsWeak({ system, ledger }: CalmSight, faults: LastingByMachine,
     const fault = faults.get(system.numberOf(hostId));
     if (fault !== undefined && mustLeave(system, hostId, fault))
       return `replica ${replicaId} is on a host with ${fault.kind}`;
-    const { sickness } = system.cluster.machine(system.numberOf(hostId));
-    if (sickness.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;
+    const { appFaults } = system.cluster.machine(system.numberOf(hostId));
+    if (appFaults.damagedReplica(shardId) === replicaId) return `replica ${replicaId} is damaged`;
     const stats = ledger.stats(hostId, shardId, replicaId);
     if (stats === undefined) return `replica ${replicaId} does not run on ${hostId}`;
     const floor =

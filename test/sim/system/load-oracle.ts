@@ -29,9 +29,9 @@ export function openFor(seed: number, { shards, resources, streams }: Workload):
   const storage = Number.isFinite(resources.lmdbBytesPerSecond) ? "disk" : "memory";
   // A burst reaches `update` as one batch, and so does the log that a new replica replays. If that blocks a host for longer
   // than `downAfter`, the host is rightly down.
-  const patience = streams.some(blocksForSeconds) ? { downAfterMs: 30_000 } : {};
+  const overrides = streams.some(blocksForSeconds) ? { downAfterMs: 30_000 } : {};
   // The capacity is known only if all shards share the same hosts. A fourth host lets the masters replace a replica.
-  return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...patience }, { shards, storage });
+  return LoadRun.open(seed, { hosts: shards === 1 ? 4 : 3, shards, rttMs: RTT_MS, ...overrides }, { shards, storage });
 }
 
 function blocksForSeconds({ kind, isAsync, costMs, startsMs }: Stream): boolean {

@@ -5,10 +5,10 @@
  */
 import { LOOP_STEPS, type LoopStep } from "../../../master/loop/index.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
+import { AdminRequests } from "./admin-requests.js";
 import type { SimKeyspace } from "./keyspace.js";
 import type { Ledger } from "./ledger.js";
 import type { Fault } from "./options.js";
-import { Orders } from "./orders.js";
 import type { SimSystem } from "./system.js";
 import type { Tap } from "./tap.js";
 
@@ -28,13 +28,13 @@ export interface NemesisOptions {
 export class Nemesis {
   readonly #options: NemesisOptions;
   readonly #system: SimSystem;
-  readonly #orders: Orders;
+  readonly #admin: AdminRequests;
   /** Number of times each fault happened. */
   readonly counts = new Map<Fault, number>();
   /** The machine that stays dead until the end of the run. */
   gone: number | undefined;
-  /** The hosts that have been sick. */
-  readonly sick = new Set<number>();
+  /** The hosts that have been unhealthy. */
+  readonly unhealthyHosts = new Set<number>();
   #running = true;
   #generation = 0;
   #killAt: LoopStep | undefined;
@@ -44,7 +44,7 @@ export class Nemesis {
   constructor(options: NemesisOptions) {
     this.#options = options;
     this.#system = options.system;
-    this.#orders = new Orders(options);
+    this.#admin = new AdminRequests(options);
   }
 
   start(): void {
@@ -61,7 +61,7 @@ export class Nemesis {
   #nextSplit(keyspace: SimKeyspace): void {
     this.#after(this.#time(2, 20), () => {
       this.#nextSplit(keyspace);
-      void keyspace.orderSplit().then((isTaken) => {
+      void keyspace.requestSplit().then((isTaken) => {
         const { faults } = this.#system.options;
         const fault = [...DURING_SPLITS, faults[this.#pick(faults.length)], "cancel" as const][this.#pick(9)];
         if (!isTaken || fault === undefined) return;
@@ -72,14 +72,14 @@ export class Nemesis {
 
   /** The host that is being drained. */
   get drained(): number | undefined {
-    return this.#orders.drained;
+    return this.#admin.drained;
   }
 
-  /** Ends all faults and restarts every machine except the one that is gone for good. */
+  /** Ends all faults and restarts every machine except the one that is permanently gone. */
   async stop(): Promise<void> {
     this.end();
-    await this.#orders.calm();
-    if (this.gone !== undefined) await this.#orders.acknowledge(this.gone);
+    await this.#admin.calm();
+    if (this.gone !== undefined) await this.#admin.acknowledge(this.gone);
   }
 
   /** Like `stop`, but no operator acts, and the machines in `dead` are not restarted either. */
@@ -97,7 +97,7 @@ export class Nemesis {
       system.relink(number);
       system.isolatedSince.delete(number);
       system.slowUntilMs.delete(number);
-      system.cluster.machine(number).sickness.cure();
+      system.cluster.machine(number).appFaults.clear();
       if (number !== this.gone && !dead.has(number)) system.start(number);
     }
   }
@@ -152,7 +152,7 @@ export class Nemesis {
       case "lostDisk":
         return this.#loseDisk(host);
       case "sickHost":
-        return this.#sicken(host);
+        return this.#makeUnhealthy(host);
       case "slowDisk":
         system.slowUntilMs.set(host, world.nowMs + forMs);
         return true;
@@ -188,7 +188,7 @@ export class Nemesis {
       case "unlinkMaster":
         return this.#unlink(master, forMs);
       default:
-        return this.#orders.give(fault, host);
+        return this.#admin.send(fault, host);
     }
   }
 
@@ -235,13 +235,13 @@ export class Nemesis {
   }
 
   /** Lasts until the process ends, or for up to six times `downMs`. */
-  #sicken(number: number): boolean {
+  #makeUnhealthy(number: number): boolean {
     const { cluster, world, timing } = this.#system;
-    const { sickness, host } = cluster.machine(number);
-    if (host === undefined || sickness.updateMs > 0) return false;
-    sickness.updateMs = world.random.next() < 0.8 ? Number.POSITIVE_INFINITY : 800;
-    this.sick.add(number);
-    this.#after(6 * timing.downMs * world.random.next(), () => sickness.cure());
+    const { appFaults, host } = cluster.machine(number);
+    if (host === undefined || appFaults.updateMs > 0) return false;
+    appFaults.updateMs = world.random.next() < 0.8 ? Number.POSITIVE_INFINITY : 800;
+    this.unhealthyHosts.add(number);
+    this.#after(6 * timing.downMs * world.random.next(), () => appFaults.clear());
     return true;
   }
 
@@ -347,7 +347,7 @@ export class Nemesis {
     const hostId = this.#system.hostIdOf(number);
     for (const shardId of ledger.shards) {
       const m = ledger.newest(shardId);
-      // An only voter may be moving there, and the promotion that is under way would make this machine half of the quorum.
+      // An only voter may be moving there, and the promotion in flight would make this machine half of the quorum.
       if (m?.voters.size === 1 && [...m.nonVotings.values()].includes(hostId)) return false;
       if (m === undefined || ![...m.voters.values()].includes(hostId)) continue;
       const voters = new Map([...m.voters].filter(([, target]) => target !== hostId));

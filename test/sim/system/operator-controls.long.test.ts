@@ -173,13 +173,14 @@ test("a change of many shards changes none if one of them has no capacity for it
 });
 
 test("the snapshot bandwidth of running hosts follows the masters' limit, and returns after a reset", async () => {
-  // Hosts do not report a lag of a few entries at once. With the simulator's small limit the masters would wait for that.
+  // Hosts do not report a lag of a few entries immediately. With the simulator's small limit the masters would wait
+  // for that.
   const run = await Scenario.begun({ catchUpEntries: 1_000 }, { voters: 1 });
   const { world } = run.system;
   const leader = run.system.numberOf(run.leaderOf());
   for (let i = 0; i < 60; i++) await run.system.cluster.put(leader, `k${i}`, "x".repeat(i < 16 ? 500_000 : 1));
-  const copyMs = async (order: object, voters: number): Promise<number> => {
-    await world.until(adminOf(run.system)(MASTER_SERVICE.setLimits, order));
+  const copyMs = async (request: object, voters: number): Promise<number> => {
+    await world.until(adminOf(run.system)(MASTER_SERVICE.setLimits, request));
     const startMs = world.nowMs;
     await run.changeAll({ voters });
     await run.whole();
@@ -233,14 +234,14 @@ test("a shard whose disks are all lost is restored with every write of its backu
     system.start(number);
   }
   await world.run(3 * system.timing.downMs);
-  const order = planRestore(run.master.loop.view() ?? assert.fail(), { shardId: 1, from, why: "fire" });
-  const { disk } = system.cluster.machine(system.numberOf(order.hostId));
+  const restorePlan = planRestore(run.master.loop.view() ?? assert.fail(), { shardId: 1, from, why: "fire" });
+  const { disk } = system.cluster.machine(system.numberOf(restorePlan.hostId));
   await world.until(disk.makeDirectory(from));
   for (const [path, bytes] of files) {
     const file = await world.until(disk.open(path, { create: true }));
     await world.until(file.write(bytes, 0).then(() => file.close()));
   }
-  for (const command of order.commands) await world.until(run.master.store.commit(command));
+  for (const command of restorePlan.commands) await world.until(run.master.store.commit(command));
   await run.failOver();
   await run.whole();
   assert.equal(run.ledger.newest(1)?.lineage, 1);

@@ -68,7 +68,7 @@ export interface SystemOptions {
   readonly snapshotEntries: number;
   /** Replicas and leaders are moved for balance. Rare, because that needs a long time without other events. */
   readonly balance: boolean;
-  /** One host dies for good, in runs where another host can take its replicas. */
+  /** One host dies permanently, in runs where another host can take its replicas. */
   readonly goneForever: boolean;
   /** The masters know two spare masters: one that does not exist, and the spare machine, which a scenario starts. */
   readonly spareMaster?: boolean;
@@ -80,7 +80,7 @@ export interface SystemOptions {
   readonly sizes?: SizeOptions;
   /** There is also a keyspace of objects with this storage, and its shards are split. */
   readonly keyspace?: ObjectStorage;
-  /** After the phase with faults, some machines keep a fault for good, and no operator acts (lasting.ts). */
+  /** After the phase with faults, some machines keep a permanent fault, and no operator acts (lasting.ts). */
   readonly isLasting?: boolean;
 }
 
@@ -105,14 +105,14 @@ export function keyspaceOptions(seed: number): Partial<SystemOptions> {
 }
 
 const STREAM = 0x513a7e;
-const SICK_STREAM = 0x51c4;
+const UNHEALTHY_HOST_STREAM = 0x51c4;
 
 export function drawOptions(seed: number, given: Partial<SystemOptions> = {}): SystemOptions {
   const random = seededRandom(seed ^ STREAM);
   const hosts = 4 + random.int(4);
-  // Sickness has a random stream of its own, so that the other draws of a seed do not depend on it.
-  const isSick = seededRandom(seed ^ SICK_STREAM).next() < 0.3;
-  const faults = FAULTS.filter((fault) => (fault === "sickHost" ? isSick : random.next() < 0.5));
+  // The fault `sickHost` has a random stream of its own, so that the other draws of a seed do not depend on it.
+  const hasUnhealthyHost = seededRandom(seed ^ UNHEALTHY_HOST_STREAM).next() < 0.3;
+  const faults = FAULTS.filter((fault) => (fault === "sickHost" ? hasUnhealthyHost : random.next() < 0.5));
   const rttMs = 150 + 50 * random.int(3);
   return {
     seed,

@@ -24,7 +24,7 @@ test("M18: a slow follower stays during an overload, and is replaced if it is st
     for (let i = 0; i < 12; i++) queue.call(slowQuery, { deadlineMs: world.nowMs + 500 }).catch(() => {});
   });
   cluster.env.timers.every(350, () => cluster.host(leader).propose(noOpSession(SHARD), kvPut("y", "1")));
-  cluster.machine(follower).sickness.updateMs = 1_500;
+  cluster.machine(follower).appFaults.updateMs = 1_500;
   const isSlow = (): boolean =>
     cluster.host(follower).getShardInfo(SHARD, { skipStateHash: true }).trouble?.kind === "slow";
   await world.when("the follower is slow", isSlow, 4 * DOWN_MS);

@@ -78,23 +78,23 @@ test("a voter that has stopped on a host without the bus is replaced", async () 
 for (const fault of [{ kind: "thinLine", bytesPerSecond: 2_000 }, { kind: "crashesInCopies" }] as const) {
   test(`a repair abandons a target with the fault ${fault.kind} for a healthy one`, async () => {
     const { run, system, voters, leader, follower, spares, last } = await begun({ hosts: 5 });
-    const [bad = 0, sound = 0] = spares;
+    const [bad = 0, healthy = 0] = spares;
     await system.cluster.put(leader, "large", "x".repeat(500_000));
-    // The sound spare returns only when the repair has chosen the other one.
+    // The healthy spare returns only when the repair has chosen the other one.
     const { store } = system.leader()?.master ?? assert.fail();
     const drain = (draining: boolean) =>
-      void store.propose({ kind: "setDraining", hostId: system.hostIdOf(sound), draining, atMs: 0 });
+      void store.propose({ kind: "setDraining", hostId: system.hostIdOf(healthy), draining, atMs: 0 });
     drain(true);
     const timer = system.cluster.env.timers.every(100, () => {
       if (store.view().operations.size === 0) return;
       timer.cancel();
       drain(false);
     });
-    // The promise is first checked after `downAfter`, and needs the sound spare then.
+    // The promise is first checked after `downAfter`, and needs the healthy spare then.
     run.kill(follower);
     await system.world.run(0.6 * system.timing.downMs);
     await last([follower, { kind: "dead" }], [bad, fault]);
-    assert.ok(voters().includes(sound));
+    assert.ok(voters().includes(healthy));
     assert.ok(store.view().history.some(({ state }) => state === "failed"));
   });
 }

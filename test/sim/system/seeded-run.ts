@@ -6,6 +6,7 @@
 import type { HostListeners } from "../../../nodehost/index.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
+import { AdminRequests } from "./admin-requests.js";
 import {
   canBeRelieved,
   leftovers,
@@ -13,18 +14,17 @@ import {
   needed,
   openOperations,
   records,
+  whyLacksSpace,
   whyNotWhole,
-  withoutRoom,
 } from "./calm.js";
 import { Clients } from "./clients.js";
 import { allInvariants, type Invariant, type Sight } from "./invariants/index.js";
 import { OBJECTS_APP, SimKeyspace } from "./keyspace.js";
-import { deadlineMs, isPromised, whyNotAtStrength, whyNotBegun } from "./lasting.js";
+import { deadlineMs, isPromised, whyNotBegun, whyUnderReplicated } from "./lasting.js";
 import { drawLasting, type Lasting, LastingFaults } from "./lasting-faults.js";
 import { Ledger } from "./ledger.js";
 import { Nemesis } from "./nemesis.js";
 import { drawOptions, type Fault, type SystemOptions } from "./options.js";
-import { Orders } from "./orders.js";
 import { drawSizes } from "./sizes.js";
 import { SimSystem } from "./system.js";
 import { type SeenRequest, Tap } from "./tap.js";
@@ -58,7 +58,7 @@ export interface LastingResult {
   /** Number of shards that met the conditions of the promise, and of all shards. */
   readonly promised: number;
   readonly shards: number;
-  /** Time until the promised shards were at strength, as a multiple of `downAfter`. */
+  /** Time until the promised shards were fully replicated, as a multiple of `downAfter`. */
   readonly took: number;
 }
 
@@ -218,11 +218,11 @@ export class SystemRun {
       if (view === undefined || !view.detector.mayPlan) return "V1: no master plans";
       return view.db.hosts.size === options.hosts ? "" : "V1: hosts are not registered";
     }, limitMs);
-    const orders = new Orders({ system, note: (what) => this.note(what) });
+    const admin = new AdminRequests({ system, note: (what) => this.note(what) });
     await this.#until(() => {
       const master = system.leader()?.master;
       const made = master?.store.view().shards.size ?? 0;
-      if (master !== undefined && made < options.shards) orders.create(master);
+      if (master !== undefined && made < options.shards) admin.create(master);
       return made < options.shards ? "V1: shards are not made" : "";
     }, limitMs);
     await this.#until(() => this.keyspace?.create() || whyNotWhole(this), limitMs);
@@ -231,7 +231,10 @@ export class SystemRun {
     await this.#fill(limitMs);
   }
 
-  /** Waits until the masters know the sizes, compacts the logs so that a copy is a snapshot, and takes the room away. */
+  /**
+   * Waits until the masters know the sizes, compacts the logs so that a copy is a snapshot, and takes the free space
+   * away.
+   */
   async #fill(limitMs: number): Promise<void> {
     const { sizes, hostMachines, heaps, world, timing } = this.system;
     if (sizes === undefined) return;
@@ -255,7 +258,7 @@ export class SystemRun {
     await pause(false);
   }
 
-  /** Gives the hosts their room back, but for the fullest one if the masters can relieve it. Returns that host. */
+  /** Gives the hosts their free space back, except the fullest one if the masters can relieve it. Returns that host. */
   #free(): number | undefined {
     const { sizes, heaps } = this.system;
     const shareOf = (number: number): number => this.options.sizes?.hosts[number]?.share ?? 0;
@@ -282,8 +285,8 @@ export class SystemRun {
   async calm(): Promise<void> {
     const { system, clients } = this;
     const { world, timing } = system;
-    const { drained, sick } = this.nemesis;
-    const needs = needed(this, new Set([drained, ...sick, ...(system.sizes?.shortHosts ?? [])]));
+    const { drained, unhealthyHosts } = this.nemesis;
+    const needs = needed(this, new Set([drained, ...unhealthyHosts, ...(system.sizes?.shortHosts ?? [])]));
     const failing = new Set<HostId>();
     const watch = system.cluster.env.timers.every(timing.downMs / 2, () => {
       for (const host of system.leader()?.master.loop.view()?.detector.hosts.values() ?? [])
@@ -294,7 +297,8 @@ export class SystemRun {
     // Masters can see the leftovers of a missing host only after it has returned.
     await this.#until(() => this.#whyNotBack() || (records(this) ? "" : "V1: no master leads"), limitMs);
     const short = this.#free();
-    // Until the masters have heard of a host's return or of its room, they may still begin to repair or relieve it.
+    // Until the masters have heard of a host's return or of its free space, they may still begin to repair or
+    // relieve it.
     await world.run(10 * timing.reportIntervalMs);
     await this.#until(() => whyNotWhole(this), limitMs);
     clients.stop();
@@ -303,11 +307,11 @@ export class SystemRun {
     await this.#until(() => (clients.openCount === 0 ? "" : "R18: requests are open"), limitMs);
     // Balancing may continue for a while, and leftovers are kept for a while.
     await this.#until(() => this.#whyNotQuiet(), limitMs);
-    // Relief has only just got its room, and may still move replicas like balancing does.
+    // Relief has only just got its free space, and may still move replicas like balancing does.
     const movesFreely = this.options.balance || short !== undefined;
     const balanceMs = movesFreely ? 2 * timing.downMs : 0;
     const startMs = world.nowMs;
-    // A master that takes over may still find a host failing by its last lapses. M7 checks that the host has earned it.
+    // A master that takes over may still find a host failing by its last outages. M7 checks that this is justified.
     const leavesFailingHost = (): boolean => {
       const { operations, history } = system.leader()?.master.store.view() ?? {};
       const all = [...(operations?.values() ?? []), ...(history ?? [])];
@@ -323,7 +327,7 @@ export class SystemRun {
     }, limitMs);
     watch.cancel();
     const moved = movesFreely ? "" : movedTooMuch(this, needs, failing);
-    const why = whyNotWhole(this) || openOperations(this) || withoutRoom(this) || moved;
+    const why = whyNotWhole(this) || openOperations(this) || whyLacksSpace(this) || moved;
     if (why !== "") this.fail(why);
     for (const shardId of this.#living()) {
       const [problem] = await clients.problemsOf(shardId);
@@ -333,7 +337,7 @@ export class SystemRun {
     this.#stopIfBroken();
   }
 
-  /** Ends the faults of a sound core, gives the other machines faults that stay, and checks the promise (V11). */
+  /** Ends the faults of a healthy core, gives the other machines faults that stay, and checks the promise (V11). */
   async last(faults = drawLasting(this)): Promise<void> {
     const { system, clients } = this;
     const { world, timing, sizes, heaps } = system;
@@ -347,12 +351,12 @@ export class SystemRun {
     const startMs = world.nowMs;
     // A host that may keep its replicas must also do no harm.
     await world.run(timing.downMs);
-    await this.#until(() => whyNotAtStrength(this, faults), deadlineMs(this, faults) - timing.downMs);
+    await this.#until(() => whyUnderReplicated(this, faults), deadlineMs(this, faults) - timing.downMs);
     const promised = this.#living().filter((shardId) => isPromised(this, faults, shardId));
     const took = (world.nowMs - startMs) / timing.downMs;
     this.#lasting = { faults, promised: promised.length, shards: this.#living().length, took };
     clients.stop();
-    // A leader behind a thin line may keep its shard, and would not answer in time.
+    // A leader behind a slow link may keep its shard, and would not answer in time.
     for (const { address } of system.hostMachines) system.cluster.network.throttle(address, Number.POSITIVE_INFINITY);
     // The last read must begin after every acknowledged write.
     await this.#until(() => (clients.openCount === 0 ? "" : "R18: requests are open"), 10 * timing.downMs);
@@ -381,7 +385,7 @@ export class SystemRun {
     const deleted = new Set(shards.filter(({ tombstone }) => tombstone).map(({ shardId }) => shardId));
     // The effects of a request appear in the next reports.
     const quiet = this.system.world.nowMs - this.#sentMs > 4 * this.system.timing.reportIntervalMs;
-    const why = leftovers(this, deleted) || openOperations(this) || whyNotWhole(this) || withoutRoom(this);
+    const why = leftovers(this, deleted) || openOperations(this) || whyNotWhole(this) || whyLacksSpace(this);
     return why !== "" || quiet ? why : "V2: requests go on";
   }
 

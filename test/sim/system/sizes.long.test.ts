@@ -5,7 +5,7 @@ import { drawOptions, type HostSize, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
 const GB = 1e9;
-const ROOMY: HostSize = { diskBytes: 100 * GB, heapBytes: 90e6, short: "disk", share: 0 };
+const LARGE: HostSize = { diskBytes: 100 * GB, heapBytes: 90e6, short: "disk", share: 0 };
 const CALM = { faults: [], goneForever: false, balance: false, rttMs: 100, downAfterMs: 2_500, snapshotEntries: 0 };
 
 /** Eight shards of 4 GB, of which a copy takes a second. */
@@ -24,7 +24,7 @@ function assertSafe(run: SystemRun): void {
 }
 
 test("M15, M17: nearly full disks get no new replica, and shards that refuse writes are reported", async () => {
-  const tight: HostSize = { ...ROOMY, share: 0.93 };
+  const tight: HostSize = { ...LARGE, share: 0.93 };
   const run = await begun([tight, tight, tight, { ...tight, short: "heap", share: 0.87 }], 0);
   const { world, timing } = run.system;
   run.kill(0);
@@ -34,7 +34,7 @@ test("M15, M17: nearly full disks get no new replica, and shards that refuse wri
 });
 
 test("M16: the replicas of a dead host all go to the other host of its zone", async () => {
-  const run = await begun(Array<HostSize>(5).fill(ROOMY), 3);
+  const run = await begun(Array<HostSize>(5).fill(LARGE), 3);
   const { system } = run;
   run.kill(0);
   const isRepaired = () => !system.leader()?.master.store.view().placedCounts.get(system.hostIdOf(0));
@@ -43,7 +43,7 @@ test("M16: the replicas of a dead host all go to the other host of its zone", as
 });
 
 test("V10: a full heap is relieved, and then nothing moves", async () => {
-  const run = await begun([{ ...ROOMY, heapBytes: 55e6, short: "heap", share: 0.87 }, ROOMY, ROOMY, ROOMY], 0);
+  const run = await begun([{ ...LARGE, heapBytes: 55e6, short: "heap", share: 0.87 }, LARGE, LARGE, LARGE], 0);
   await run.calm().catch(() => {});
   assertSafe(run);
   assert.ok(run.result().changes > 0);

@@ -55,7 +55,7 @@ export function drawSizes({ seed, hosts, downAfterMs }: SystemOptions): Partial<
   };
 }
 
-/** Tells the host how much room it has. Only a host on a real directory looks by itself. */
+/** Tells the host how much free space it has. Only a host on a real directory checks by itself. */
 export function showDisk(host: NodeHost, { freeBytes, sizeBytes }: DiskSpace): void {
   const roomBytes = Math.max(0, freeBytes - reservedFreeBytes(sizeBytes));
   host.capacity.setDisk({ reserve: roomBytes > 0 ? "whole" : "inUse", roomBytes, logRoomBytes: roomBytes });
@@ -85,7 +85,7 @@ export class SimSizes {
     this.#stores = options.hosts.map(() => new SimStore());
   }
 
-  /** The hosts that are short of room for some time. */
+  /** The hosts that are short of free space for some time. */
   get shortHosts(): number[] {
     return this.#options.hosts.flatMap(({ share }, number) => (share > 0 ? number : []));
   }
@@ -112,7 +112,7 @@ export class SimSizes {
     if (heap !== undefined) heap.otherBytes += store.otherHeapBytes;
     const create: typeof app.create = (shardId, replicaId) => {
       const machine = app.create(shardId, replicaId);
-      if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
+      if (machine instanceof Promise) throw new TypeError("only machines that are created synchronously are supported");
       const realUse = (machine as MemoryReportingStateMachine)[MEMORY_USE]?.bind(machine);
       const realBytes = (): number => realUse?.().heapBytes ?? 0;
       const emptyBytes = realBytes();

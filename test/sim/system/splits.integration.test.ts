@@ -38,7 +38,7 @@ async function splitUntil(run: SystemRun, step: string): Promise<number> {
   for (let tries = 0; stepOf(run) === ""; tries++) {
     assert.ok(tries < 200, "the masters take no split");
     await world.run(timing.reportIntervalMs);
-    await world.until(keyspace.orderSplit(false));
+    await world.until(keyspace.requestSplit(false));
   }
   if (step === "aborted") {
     await world.when("the parent is sealed", () => stepOf(run) === "createChildren");

@@ -75,7 +75,7 @@ export class SimSystem {
   kvOf: (number: number) => App = () => kvApp();
   /** Masters that start without the module. */
   readonly withoutPlanner = new Set<number>();
-  /** Processor time that each host has used. Only scenarios raise it. */
+  /** CPU time that each host has used. Only scenarios raise it. */
   readonly cpuMs = new Map<number, number>();
   /** The limit with which each host starts, and the heap of its process. Empty without `options.heapBytes`. */
   readonly heapLimits: Map<number, number>;
@@ -258,7 +258,7 @@ export class SimSystem {
     const heap = limitBytes === undefined ? undefined : new SimHeap(process.env.timers, limitBytes, limitBytes / 10);
     if (heap !== undefined) this.heaps.set(number, heap);
     const sized = this.sizes?.declaring(number, this.kvOf(number), heap) ?? this.kvOf(number);
-    const kv = machine.sickness.infect(heap?.holding(sized) ?? sized);
+    const kv = machine.appFaults.wrap(heap?.holding(sized) ?? sized);
     const network = this.#networkOf(machine, process.env);
     return {
       ...process,
@@ -338,8 +338,8 @@ export class SimSystem {
   }
 
   /**
-   * Power loss of a machine: its process stops at once, and its disk keeps everything synced and a random part of the
-   * rest.
+   * Power loss of a machine: its process stops immediately, and its disk keeps everything synced and a random part of
+   * the rest.
    */
   crash(number: number): void {
     const known = this.#buses.get(number);

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { DOWN_AFTER_DEFAULT_MS } from "../../../shared/config/timing.js";
+import { AdminRequests } from "./admin-requests.js";
 import { whyNotWhole } from "./calm.js";
 import { drawOptions, type SystemOptions } from "./options.js";
-import { Orders } from "./orders.js";
 import { SystemRun } from "./seeded-run.js";
 
 function defaultRun(given: Partial<SystemOptions> = {}): SystemRun {
@@ -62,11 +62,11 @@ for (const [hosts, voters] of [
     const { system } = run;
     await run.begin();
     for (const number of [0, system.leader()?.number ?? assert.fail()]) run.kill(number);
-    const orders = new Orders({ system, note: (what) => run.note(what) });
+    const admin = new AdminRequests({ system, note: (what) => run.note(what) });
     const isLed = (): boolean => {
       const master = system.leader()?.master;
       const shard = master?.store.view().shards.get(system.options.shards + 1);
-      if (master !== undefined && shard === undefined) orders.create(master);
+      if (master !== undefined && shard === undefined) admin.create(master);
       return shard?.confirmed !== undefined;
     };
     await within(run, 20_000, "no new shard", isLed);

@@ -148,7 +148,7 @@ export class WrongClocks {
         if (at === masterAt) system.start(this.master);
         this.start(name);
         await this.#pass(isWorst ? GAP_MS : random.int(GAP_MS));
-        if (this.#isMostUp()) await this.#look();
+        if (this.#isMostUp()) await this.#checkTimes();
       }
     }
   }
@@ -226,7 +226,7 @@ export class WrongClocks {
   async #pass(forMs: number): Promise<void> {
     const { world, hostMachines } = this.system;
     await world.run(forMs);
-    // A stored time never goes back, so it shows every mistake since the last look.
+    // A stored time never goes back, so it shows every mistake since the last check.
     for (const { host, number } of hostMachines) {
       const machine = host?.machineOf(this.#shardId);
       const aheadMs = machine instanceof ShardMachine ? machine.answers.timeMs - world.wallClockMs : 0;
@@ -236,7 +236,7 @@ export class WrongClocks {
     }
   }
 
-  async #look(): Promise<void> {
+  async #checkTimes(): Promise<void> {
     const { world } = this.system;
     const fromMs = world.wallClockMs;
     const answer = await this.call("look");

@@ -21,7 +21,7 @@ import { membershipAgrees } from "./r17-same-membership.js";
 import { requestsAreAnswered } from "./r18-requests-answered-once.js";
 import { transfersAreSafe } from "./r19-safe-leader-transfer.js";
 import { witnessesHoldNothing } from "./r20-witnesses-hold-no-data.js";
-import { restIsEarned } from "./r21-quiescent-only-when-idle.js";
+import { quiescentOnlyWhenIdle } from "./r21-quiescent-only-when-idle.js";
 import { promotionsAreEarned } from "./r22-promote-when-caught-up.js";
 import { memoryIsBounded } from "./r23-bounded-unapplied-entries.js";
 import { leasesExclude } from "./r24-exclusive-lease.js";
@@ -56,7 +56,7 @@ export function createInvariants(world: World): readonly Invariant[] {
     membershipAgrees,
     transfersAreSafe,
     witnessesHoldNothing,
-    restIsEarned,
+    quiescentOnlyWhenIdle,
     promotionsAreEarned,
     memoryIsBounded,
     leasesExclude,

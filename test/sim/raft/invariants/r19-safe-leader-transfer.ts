@@ -62,12 +62,12 @@ export function transfersAreSafe(world: World): Invariant {
       const what = `leader ${node.id} hands over to ${begun.target}`;
       if (grows) throw new Violation("R19", `${what} and appends ${core.last}`);
       if (!isVoter) throw new Violation("R19", `${what}, which is no voter any more`);
-      throw new Violation("R19", `${what} without looking at its end`);
+      throw new Violation("R19", `${what} without checking its end`);
     },
     afterTick(node) {
       const handover = current(node);
       if (handover === undefined || node.clock() < handover.endMs) return;
-      throw new Violation("R19", `leader ${node.id} goes on handing over to ${handover.target} after its time`);
+      throw new Violation("R19", `leader ${node.id} keeps handing over to ${handover.target} after its time`);
     },
     onTransferred(node, result) {
       const handover = open.get(node.id);

@@ -4,8 +4,8 @@
  * follower does so only if a Quiesce for its term and last index was sent to it. In both cases no membership change is
  * unapplied. (b) A quiescent node has no work and no timers. On waking a follower has a full election timeout; a leader
  * contacts every member by its next heartbeat, so that none waits for a pulse that will not come, and does not step
- * down before they had time to answer. rest.ts checks that a quiescent shard elects a new leader when its leader is
- * gone.
+ * down before they had time to answer. quiescence.ts checks that a quiescent shard elects a new leader when its leader
+ * is gone.
  */
 
 import { MessageType } from "../../../../shared/raft/message.js";
@@ -15,7 +15,7 @@ import { unappliedChange } from "../changes.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 interface Life {
-  resting: boolean;
+  quiesced: boolean;
   /** Time and term of the last time that a quiescent leader woke. */
   wokeMs: TimeMs;
   wokeTerm: Term;
@@ -24,21 +24,21 @@ interface Life {
   overdue: boolean;
 }
 
-export function restIsEarned(world: World): Invariant {
+export function quiescentOnlyWhenIdle(world: World): Invariant {
   const lives = new Map<ReplicaId, Life>();
   /** Term and index of every Quiesce ever sent, by receiver. */
   const notified = new Set<string>();
   const lifeOf = (node: SimNode): Life => {
     let life = lives.get(node.id);
     if (life === undefined) {
-      life = { resting: false, wokeMs: 0, wokeTerm: 0, waiting: new Set(), overdue: false };
+      life = { quiesced: false, wokeMs: 0, wokeTerm: 0, waiting: new Set(), overdue: false };
       lives.set(node.id, life);
     }
     return life;
   };
   return {
     id: "R21",
-    text: "a shard rests only with everything committed, durable and told, and whoever wakes has its time",
+    text: "a shard quiesces only with everything committed, durable and told, and whoever wakes has its time",
     onStart(node) {
       lives.delete(node.id);
     },
@@ -51,16 +51,16 @@ export function restIsEarned(world: World): Invariant {
       const { core } = node;
       if (core === undefined || world.options.quiesceAfterMs === 0) return;
       const life = lifeOf(node);
-      const rested = life.resting;
-      life.resting = core.quiesced;
+      const wasQuiesced = life.quiesced;
+      life.quiesced = core.quiesced;
       if (core.quiesced) {
-        if (!rested && core.role === "leader") mayLead(world, node);
-        else if (!rested) mayFollow(node, notified);
-        const change = rested ? undefined : unappliedChange(world, node);
+        if (!wasQuiesced && core.role === "leader") mayLead(world, node);
+        else if (!wasQuiesced) mayFollow(node, notified);
+        const change = wasQuiesced ? undefined : unappliedChange(world, node);
         if (change !== undefined)
-          throw new Violation("R21", `node ${node.id} rests with the change ${change} unapplied`);
+          throw new Violation("R21", `node ${node.id} quiesces with the change ${change} unapplied`);
         isStill(node);
-      } else if (rested) {
+      } else if (wasQuiesced) {
         hasTime(node);
         if (core.role === "leader") {
           const waiting = new Set(node.pulse.notified);
@@ -96,12 +96,12 @@ function hasContacted({ core, id }: SimNode, life: Life): void {
 function mayLead(world: World, node: SimNode): void {
   const { core, view, disk } = node;
   if (core === undefined) return;
-  const who = `leader ${node.id} rests`;
+  const who = `leader ${node.id} quiesces`;
   const { notified } = node.pulse;
   const { voters, witnesses } = core.membership;
   const counting = [...voters.keys(), ...witnesses.keys()];
-  const resting = counting.filter((id) => id === node.id || notified.has(id));
-  if (resting.length * 2 <= counting.length) throw new Violation("R21", `${who} without a quorum`);
+  const quiesced = counting.filter((id) => id === node.id || notified.has(id));
+  if (quiesced.length * 2 <= counting.length) throw new Violation("R21", `${who} without a quorum`);
   if (core.commit !== view.last || disk.log.last !== view.last) {
     throw new Violation("R21", `${who} with commit ${core.commit}, durable ${disk.log.last} of ${view.last}`);
   }
@@ -119,13 +119,13 @@ function mayFollow(node: SimNode, notified: ReadonlySet<string>): void {
   const { core } = node;
   if (core === undefined) return;
   if (notified.has(`${node.id} ${core.term} ${core.last}`)) return;
-  throw new Violation("R21", `node ${node.id} rests in term ${core.term} at ${core.last}, which nobody told it`);
+  throw new Violation("R21", `node ${node.id} quiesces in term ${core.term} at ${core.last}, which nobody told it`);
 }
 
 function isStill(node: SimNode): void {
   const { core, disk, view } = node;
   if (core === undefined) return;
-  const who = `node ${node.id} (${core.role}) at rest`;
+  const who = `node ${node.id} (${core.role}) is quiescent`;
   if (core.role !== "leader" && core.role !== "follower") throw new Violation("R21", who);
   if (core.commit !== core.last) throw new Violation("R21", `${who} with commit ${core.commit}, last ${core.last}`);
   if (disk.log.last !== view.last) throw new Violation("R21", `${who} with durable ${disk.log.last} of ${view.last}`);

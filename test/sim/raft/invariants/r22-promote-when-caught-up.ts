@@ -76,11 +76,11 @@ export function promotionsAreEarned(world: World): Invariant {
       if (policy === undefined || core === undefined) return;
       const { promotions } = core.status();
       if (core.role !== "leader" && promotions.length > 0) {
-        throw new Violation("R22", `node ${node.id} (${core.role}) goes on promoting ${promotions[0]?.replicaId}`);
+        throw new Violation("R22", `node ${node.id} (${core.role}) keeps promoting ${promotions[0]?.replicaId}`);
       }
       const late = promotions.find((p) => p.state === "catchingUp" && node.clock() >= p.deadlineMs);
       if (late === undefined) return;
-      throw new Violation("R22", `leader ${node.id} goes on promoting ${late.replicaId} after its time`);
+      throw new Violation("R22", `leader ${node.id} keeps promoting ${late.replicaId} after its time`);
     },
   };
 }

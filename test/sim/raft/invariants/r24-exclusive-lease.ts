@@ -16,7 +16,7 @@ export function leasesExclude(world: World): Invariant {
     // A node that is down makes the promise again when it starts.
     return node.core === undefined || node.core.promisedUntilMs > node.clock();
   };
-  const restMs = (node: SimNode): number => (node.core?.leaseUntilMs ?? Number.NEGATIVE_INFINITY) - node.clock();
+  const leftMs = (node: SimNode): number => (node.core?.leaseUntilMs ?? Number.NEGATIVE_INFINITY) - node.clock();
   const isBacked = (leader: SimNode): boolean => {
     const { voters, witnesses } = leader.membership;
     const ids = [...voters.keys(), ...witnesses.keys()];
@@ -31,8 +31,8 @@ export function leasesExclude(world: World): Invariant {
     text: "nobody becomes leader while the lease of an earlier one runs",
     onLeader(node) {
       for (const other of world.nodes.values()) {
-        if (other.core?.role !== "leader" || other.core.term >= (node.core?.term ?? 0) || restMs(other) <= 0) continue;
-        const lease = `the lease of ${other.id} (term ${other.core.term}) runs for ${restMs(other)} ms`;
+        if (other.core?.role !== "leader" || other.core.term >= (node.core?.term ?? 0) || leftMs(other) <= 0) continue;
+        const lease = `the lease of ${other.id} (term ${other.core.term}) runs for ${leftMs(other)} ms`;
         throw new Violation("R24", `node ${node.id} is elected in term ${node.core?.term}, ${lease}`);
       }
     },
@@ -54,8 +54,8 @@ export function leasesExclude(world: World): Invariant {
       throw new Violation("R24", `node ${node.id} votes for ${message.to}, and promised its vote to nobody`);
     },
     afterInput(node) {
-      if (node.core?.role !== "leader" || restMs(node) <= 0 || isBacked(node)) return;
-      const what = `the lease of ${node.id} (term ${node.core.term}) runs for ${restMs(node)} ms`;
+      if (node.core?.role !== "leader" || leftMs(node) <= 0 || isBacked(node)) return;
+      const what = `the lease of ${node.id} (term ${node.core.term}) runs for ${leftMs(node)} ms`;
       throw new Violation("R24", `${what}, and no quorum with it has promised`);
     },
   };

@@ -15,7 +15,7 @@ export function cutOffLeadersAreSilent(world: World): Invariant {
   const { electionTimeoutMs, heartbeatIntervalMs } = world.options;
   /** Leaders that must have noticed the loss, and whether they took an output since. */
   const cutOff = new Map<ReplicaId, { turned: boolean }>();
-  const resting = new Set<ReplicaId>();
+  const quiesced = new Set<ReplicaId>();
   const wokeMs = new Map<ReplicaId, TimeMs>();
   const hears = (node: SimNode, withinMs: number): boolean => {
     const status = node.core?.status();
@@ -32,15 +32,15 @@ export function cutOffLeadersAreSilent(world: World): Invariant {
     text: "a leader that lost its quorum feeds nobody",
     onStart(node) {
       cutOff.delete(node.id);
-      resting.delete(node.id);
+      quiesced.delete(node.id);
       wokeMs.delete(node.id);
     },
     onLeader(node) {
       cutOff.delete(node.id);
     },
     afterInput(node) {
-      if (node.core?.quiesced === true) resting.add(node.id);
-      else if (resting.delete(node.id)) wokeMs.set(node.id, node.clock());
+      if (node.core?.quiesced === true) quiesced.add(node.id);
+      else if (quiesced.delete(node.id)) wokeMs.set(node.id, node.clock());
       if (cutOff.has(node.id) && hears(node, electionTimeoutMs)) cutOff.delete(node.id);
     },
     afterTick(node) {

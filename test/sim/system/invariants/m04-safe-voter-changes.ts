@@ -18,7 +18,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   const memberSinceMs = new Map<ReplicaId, TimeMs>();
   const hasData = (shardId: ShardId, replicaId: ReplicaId, number: number): boolean => {
     if ((system.wipedMs.get(number) ?? 0) > (memberSinceMs.get(replicaId) ?? 0)) return false;
-    if (system.cluster.machine(number).sickness.damagedReplica(shardId) === replicaId) return false;
+    if (system.cluster.machine(number).appFaults.damagedReplica(shardId) === replicaId) return false;
     return (
       system.deadSince.has(number) || system.cluster.machine(number).host?.hasNodeInfo(shardId, replicaId) === true
     );
@@ -61,8 +61,8 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
    */
   const wanted = (shardId: ShardId, operation: Operation | undefined): number => {
     const sinceMs = (operation?.createdAtMs ?? system.world.nowMs) - system.timing.downMs;
-    const lately = [...(requests.get(shardId) ?? [])].filter(([, untilMs]) => untilMs >= sinceMs);
-    return Math.min(...lately.map(([voters]) => voters));
+    const recent = [...(requests.get(shardId) ?? [])].filter(([, untilMs]) => untilMs >= sinceMs);
+    return Math.min(...recent.map(([voters]) => voters));
   };
   return {
     sample: note,

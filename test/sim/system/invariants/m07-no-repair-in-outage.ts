@@ -8,10 +8,10 @@ import type { Operation } from "../../../../master/db/index.js";
 import type { Invariant, Sight } from "./invariant.js";
 
 const REPAIRS: readonly string[] = ["replace", "makeUp", "move"];
-/** A host that is replaced as down must have been unreachable for a peer within `LATELY` × `downMs`. */
-const LATELY = 3;
+/** A host that is replaced as down must have been unreachable for a peer within `RECENT_FACTOR` × `downMs`. */
+const RECENT_FACTOR = 3;
 /** The same for a host that is replaced as failing. */
-const FAILED_LATELY = 4;
+const RECENT_FAILURE_FACTOR = 4;
 
 export function m7({ system, fail }: Sight): Invariant {
   let known = 0;
@@ -67,7 +67,7 @@ export function m7({ system, fail }: Sight): Invariant {
     const number = system.numberOf(victim.hostId);
     if (isFailing && (system.copyFactors.has(number) || system.slowRtts.has(number))) return;
     const lastMs = awayMs.get(number) ?? Number.NEGATIVE_INFINITY;
-    if (createdAtMs - lastMs > (isFailing ? FAILED_LATELY : LATELY) * system.timing.downMs)
+    if (createdAtMs - lastMs > (isFailing ? RECENT_FAILURE_FACTOR : RECENT_FACTOR) * system.timing.downMs)
       fail(`M7: ${text}, which its peers heard all the time`);
   };
 

@@ -15,7 +15,7 @@ const ATTEMPTS_RTTS = 2 * 11 * 6;
 export function m12({ system, ledger, blindMs, fail }: Sight): Invariant {
   const stalledSinceMs = new Map<ReplicaId, number>();
   const hangsAt = (hostId: HostId, shardId: ShardId): Index | undefined =>
-    system.cluster.machine(system.numberOf(hostId)).sickness.hangsAt(shardId);
+    system.cluster.machine(system.numberOf(hostId)).appFaults.hangsAt(shardId);
   const isAway = (hostId: HostId): boolean => system.awaySince(system.numberOf(hostId)) !== undefined;
   const hasApplied = (shardId: ShardId, index: Index, [id, hostId]: [ReplicaId, HostId]): boolean =>
     (ledger.stats(hostId, shardId, id)?.appliedIndex ?? 0) >= index;

@@ -12,7 +12,7 @@ import { membersOf } from "../../../../shared/types/membership.js";
 import type { Invariant, Sight } from "./invariant.js";
 import { openCopies, type PlannedCopy, plannedCopies } from "./replica-additions.js";
 
-/** A host that reports less than this share of its disk and heap has room for every shard of a run. */
+/** A host that reports less than this share of its disk and heap has capacity for every shard of a run. */
 const AMPLE_SHARE = 0.5;
 
 export function m16({ system, fail }: Sight): Invariant {
@@ -32,7 +32,7 @@ export function m16({ system, fail }: Sight): Invariant {
       heapLiveBytes = 0,
       heapLimitBytes = 1,
     } = view.reports.of(hostId)?.load ?? {};
-    const hasRoom = diskFreeBytes > AMPLE_SHARE * diskSizeBytes && heapLiveBytes < AMPLE_SHARE * heapLimitBytes;
+    const hasCapacity = diskFreeBytes > AMPLE_SHARE * diskSizeBytes && heapLiveBytes < AMPLE_SHARE * heapLimitBytes;
     const isUp = view.detector.hosts.get(hostId)?.state === "Up" && view.db.hosts.get(hostId)?.draining === false;
     const hasFailed =
       view.db.shards.get(shardId)?.failure?.hostId === hostId ||
@@ -40,7 +40,7 @@ export function m16({ system, fail }: Sight): Invariant {
       view.db.history.some((past) => past.state === "failed" && stepTargetOf(past, "join")?.hostId === hostId);
     const hadUnhealthyReplica = new PlanContext(view, view.detector.effectiveMs, 0).hadUnhealthyReplica(hostId);
     return (
-      hasRoom &&
+      hasCapacity &&
       isUp &&
       !hasFailed &&
       !hadUnhealthyReplica &&

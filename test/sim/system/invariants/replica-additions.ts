@@ -14,7 +14,7 @@ export interface PlannedCopy extends Copy {
   readonly steps: readonly OperationStep[];
 }
 
-/** The operations that this plan opens for a new replica with data. Orders of operators are not among them. */
+/** The operations that this plan opens for a new replica with data. Admin requests are not among them. */
 export function plannedCopies({ plan }: LeaderState): PlannedCopy[] {
   return plan.actions.flatMap((action) => {
     if (action.kind !== "commit" || action.command.kind !== "openOperation") return [];

@@ -17,12 +17,12 @@ import type { SimSystem } from "./system.js";
 
 const SHARDS_MAX = 12;
 
-export interface OrdersOptions {
+export interface AdminRequestsOptions {
   readonly system: SimSystem;
   readonly note: (what: string) => void;
 }
 
-export class Orders {
+export class AdminRequests {
   readonly #system: SimSystem;
   readonly #note: (what: string) => void;
   #drained: number | undefined;
@@ -31,7 +31,7 @@ export class Orders {
   /** Number of requests whose outcome is not known yet. */
   #open = 0;
 
-  constructor({ system, note }: OrdersOptions) {
+  constructor({ system, note }: AdminRequestsOptions) {
     this.#system = system;
     this.#note = note;
   }
@@ -42,7 +42,7 @@ export class Orders {
   }
 
   /** Returns false if no master leads or there is nothing to request. */
-  give(fault: Fault, host: number): boolean {
+  send(fault: Fault, host: number): boolean {
     const master = this.#system.leader()?.master;
     if (master === undefined) return false;
     switch (fault) {
@@ -93,7 +93,7 @@ export class Orders {
     await world.run(4 * timing.reportIntervalMs);
   }
 
-  /** Confirms that a host is lost for good, so that it does not count as part of an outage. */
+  /** Confirms that a host is permanently lost, so that it does not count as part of an outage. */
   async acknowledge(number: number): Promise<void> {
     const hostId = this.#system.hostIdOf(number);
     await this.insist(() => {
@@ -115,7 +115,7 @@ export class Orders {
       }
       await world.run(20 * this.#system.options.rttMs);
     }
-    throw new Error("no master takes an order");
+    throw new Error("no master accepts an admin request");
   }
 
   get #nowMs(): number {
@@ -189,7 +189,7 @@ export class Orders {
     return this.#follow("limits", ask(MASTER_SERVICE.setLimits, { limits }));
   }
 
-  /** Moves a replica to the host, or the leadership if the host has a replica. Forbidden orders are refused. */
+  /** Moves a replica to the host, or the leadership if the host has a replica. Forbidden requests are refused. */
   #move(master: Master, number: number): boolean {
     const view = master.loop.view();
     const shardId = this.#anyShard(master);

@@ -25,14 +25,14 @@ async function begun(given: Partial<SystemOptions>) {
   const loop = () => system.leader()?.master.loop ?? assert.fail();
   const plan = () => loop().lastPlan ?? assert.fail();
   const shown = () => shardDetails(loop().view() ?? assert.fail(), plan(), SHARD);
-  const sickness = (number: number) => system.cluster.machine(number).sickness;
+  const appFaults = (number: number) => system.cluster.machine(number).appFaults;
   const write = (value: string): void => {
     const at = leader();
     if (at !== undefined) system.cluster.host(at).propose(noOpSession(SHARD), kvPut("y", value));
   };
   const assertSafe = (): void => assert.equal(run.result().problem, "", run.result().log.slice(-40).join("\n"));
   const [first = 0, second = 0] = voters().filter((number) => number !== leader());
-  const tools = { membership, voters, leader, plan, shown, sickness, write, assertSafe };
+  const tools = { membership, voters, leader, plan, shown, appFaults, write, assertSafe };
   return { run, system, world: system.world, led: leader() ?? assert.fail(), first, second, ...tools };
 }
 
@@ -41,11 +41,11 @@ for (const [kind, updateMs] of [
   ["slow", 300],
 ] as const) {
   test(`a leader that is ${kind} is reported, replaced after downAfter, and not balanced back`, async () => {
-    const { run, system, world, led, voters, leader, plan, shown, sickness, write, assertSafe } = await begun({
+    const { run, system, world, led, voters, leader, plan, shown, appFaults, write, assertSafe } = await begun({
       balance: true,
     });
     const writer = system.cluster.env.timers.every(350, () => write("1"));
-    sickness(led).updateMs = updateMs;
+    appFaults(led).updateMs = updateMs;
     await world.when("the masters name it", () => stallLines(plan()).length > 0, 8_000);
     const namedMs = world.nowMs;
     assert.match(stallLines(plan()).join(), new RegExp(`^shard 1: replica \\d+ on ${system.hostIdOf(led)} is ${kind}`));
@@ -71,9 +71,9 @@ for (const [kind, updateMs] of [
 }
 
 test("a stalled replica that resumes before downAfter is not replaced", async () => {
-  const { run, world, first, membership, plan, sickness, write, assertSafe } = await begun({});
+  const { run, world, first, membership, plan, appFaults, write, assertSafe } = await begun({});
   const before = textOf(membership());
-  sickness(first).updateMs = HANGS;
+  appFaults(first).updateMs = HANGS;
   write("1");
   await world.when("the masters name it", () => stallLines(plan()).length > 0, 8_000);
   await world.run(3_000);
@@ -83,9 +83,9 @@ test("a stalled replica that resumes before downAfter is not replaced", async ()
 });
 
 test("a command that hangs on all replicas is reported, and nothing is moved, replaced or restarted", async () => {
-  const { run, world, led, voters, leader, membership, plan, shown, sickness, write, assertSafe } = await begun({});
+  const { run, world, led, voters, leader, membership, plan, shown, appFaults, write, assertSafe } = await begun({});
   const [before, requests] = [textOf(membership()), run.result().requests];
-  for (const number of voters()) sickness(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
+  for (const number of voters()) appFaults(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
   write("poison");
   await world.run(60_000);
   assert.equal(stallLines(plan()).filter((line) => /is stuck at entr/.test(line)).length, 3);
@@ -96,10 +96,10 @@ test("a command that hangs on all replicas is reported, and nothing is moved, re
 });
 
 test("a stalled replica stays while its replacement hangs at the same entry", async () => {
-  const { system, world, first, voters, membership, sickness, write, assertSafe } = await begun({});
+  const { system, world, first, voters, membership, appFaults, write, assertSafe } = await begun({});
   const before = voters();
   const spare = system.hostMachines.find(({ number }) => !before.includes(number))?.number ?? assert.fail();
-  for (const number of [first, spare]) sickness(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
+  for (const number of [first, spare]) appFaults(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
   write("poison");
   await world.when("a successor joins", () => membership().nonVotings.size === 1, 20_000);
   await world.when("it is given up", () => membership().nonVotings.size === 0, 30_000);
@@ -108,20 +108,20 @@ test("a stalled replica stays while its replacement hangs at the same entry", as
 });
 
 test("without a spare host, stalled replicas are restarted, one at a time", async () => {
-  const { world, first, second, membership, plan, shown, sickness, write, assertSafe } = await begun({ hosts: 3 });
+  const { world, first, second, membership, plan, shown, appFaults, write, assertSafe } = await begun({ hosts: 3 });
   const before = textOf(membership());
-  for (const number of [first, second]) sickness(number).updateMs = HANGS;
+  for (const number of [first, second]) appFaults(number).updateMs = HANGS;
   write("1");
   await world.when("the masters name both", () => stallLines(plan()).length === 2, 8_000);
-  for (const number of [first, second]) sickness(number).updateMs = 0;
+  for (const number of [first, second]) appFaults(number).updateMs = 0;
   await world.when("the shard is healthy", () => shown().state === "healthy", 20_000);
-  assert.deepEqual([sickness(first).created, sickness(second).created, textOf(membership())], [2, 2, before]);
+  assert.deepEqual([appFaults(first).created, appFaults(second).created, textOf(membership())], [2, 2, before]);
   assertSafe();
 });
 
 test("a stalled replica that the quorum needs is not restarted, and no recovery is called for", async () => {
-  const { run, system, world, first, second, plan, shown, sickness, write, assertSafe } = await begun({ hosts: 3 });
-  sickness(first).updateMs = HANGS;
+  const { run, system, world, first, second, plan, shown, appFaults, write, assertSafe } = await begun({ hosts: 3 });
+  appFaults(first).updateMs = HANGS;
   write("1");
   await world.run(1_000);
   // A lost voter would come first, and the stalled one would not be considered at all.
@@ -129,15 +129,15 @@ test("a stalled replica that the quorum needs is not restarted, and no recovery 
   void system.leader()?.master.store.propose({ kind: "setMaintenance", ...maintenance });
   run.kill(second);
   await world.run(40_000);
-  assert.equal(sickness(first).created, 1);
+  assert.equal(appFaults(first).created, 1);
   assert.notEqual(plan().shards[0]?.health, "quorumLost");
   assert.equal(shown().state, "degraded");
   assertSafe();
 });
 
 test("with one voter stalled and one dead, both are replaced", async () => {
-  const { run, world, led, first, second, voters, shown, sickness, write, assertSafe } = await begun({ hosts: 5 });
-  sickness(first).updateMs = HANGS;
+  const { run, world, led, first, second, voters, shown, appFaults, write, assertSafe } = await begun({ hosts: 5 });
+  appFaults(first).updateMs = HANGS;
   write("1");
   run.kill(second);
   await world.run(50_000);
@@ -145,12 +145,12 @@ test("with one voter stalled and one dead, both are replaced", async () => {
   assertSafe();
 });
 
-longTest("seeded systems with sick hosts keep all invariants", async () => {
+longTest("seeded systems with unhealthy hosts keep all invariants", async () => {
   // Not every seed draws that fault, and which ones do changes with every operation that a host adds.
-  for (let seed = 1, sickRuns = 0; sickRuns < 2; seed++) {
-    assert.ok(seed <= 10, "the seeds make no host sick");
+  for (let seed = 1, faultyRuns = 0; faultyRuns < 2; seed++) {
+    assert.ok(seed <= 10, "the seeds make no host unhealthy");
     const { problem, log, faults } = await systemRun(seed, { faults: ["sickHost", "crash", "crashMaster"] });
     assert.equal(problem, "", `seed ${seed}\n${log.slice(-40).join("\n")}`);
-    if (faults.has("sickHost")) sickRuns += 1;
+    if (faults.has("sickHost")) faultyRuns += 1;
   }
 });

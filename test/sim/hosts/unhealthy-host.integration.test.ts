@@ -13,7 +13,7 @@ const REMOTE = { isRemote: true };
 async function started(config: Partial<ReplicaConfig> = {}, options: SimClusterOptions & { onDisk?: boolean } = {}) {
   const cluster = await SimCluster.open({ seed: 3, rttMs: 50, ...options });
   for (const machine of cluster.machines) {
-    machine.app = machine.sickness.infect(options.onDisk === true ? diskKvApp(machine.disk) : KV);
+    machine.app = machine.appFaults.wrap(options.onDisk === true ? diskKvApp(machine.disk) : KV);
   }
   await cluster.startKv(Math.min(3, cluster.machines.length), config);
   const leader = await cluster.leader();
@@ -31,17 +31,17 @@ async function started(config: Partial<ReplicaConfig> = {}, options: SimClusterO
     }
     return tookMs;
   };
-  const sick = cluster.machine(leader).sickness;
-  return { cluster, world: cluster.world, leader, follower: (leader + 1) % 2, sick, info, write, load };
+  const leaderFaults = cluster.machine(leader).appFaults;
+  return { cluster, world: cluster.world, leader, follower: (leader + 1) % 2, leaderFaults, info, write, load };
 }
 
 test("a leader whose update hangs transfers leadership within 4 s, and ends the calls of remote clients only", async () => {
-  const { cluster, world, leader, sick, info, write } = await started();
+  const { cluster, world, leader, leaderFaults, info, write } = await started();
   const host = cluster.host(leader);
   const watch = host.watch(SHARD, encodeKvQuery({ op: "get", key: kvBytes("a") }))[Symbol.asyncIterator]();
   await world.until(watch.next());
   const watchEnded = assert.rejects(watch.next(), { code: "DL_ERR_SHARD_NOT_READY", message: /stalled at entr/ });
-  sick.updateMs = HANGS;
+  leaderFaults.updateMs = HANGS;
   const index = info(leader).applied + 1;
   const [remote, local] = [write(leader, REMOTE), write(leader)];
   await world.run(100);
@@ -59,7 +59,7 @@ test("a leader whose update hangs transfers leadership within 4 s, and ends the 
 
   const back = cluster.host(await cluster.leader()).syncRequestLeaderTransfer(SHARD, leader + 1);
   await world.until(assert.rejects(back, { code: "DL_ERR_TIMEOUT" }));
-  sick.cure();
+  leaderFaults.clear();
   await world.run(1_000);
   assert.equal(local.outcome?.code, "completed");
   assert.deepEqual([info(leader).trouble, info(leader).waiting], [undefined, ""]);
@@ -67,8 +67,8 @@ test("a leader whose update hangs transfers leadership within 4 s, and ends the 
 });
 
 test("a stalled leader that cannot transfer, because it has a membership change to apply, steps down", async () => {
-  const { cluster, world, leader, sick, write } = await started({}, { hosts: 4 });
-  sick.updateMs = HANGS;
+  const { cluster, world, leader, leaderFaults, write } = await started({}, { hosts: 4 });
+  leaderFaults.updateMs = HANGS;
   write(leader);
   cluster.host(leader).requestAddNonVoting(SHARD, 4, cluster.machine(3).address, 0);
   await world.when("another leader", () => ![-1, leader].includes(cluster.leaderNow()), 5_000);
@@ -77,8 +77,11 @@ test("a stalled leader that cannot transfer, because it has a membership change 
 });
 
 test("a stalled leader stays while no other voter has its whole log", async () => {
-  const { cluster, world, leader, follower, sick, info, write } = await started({ checkQuorum: false }, { hosts: 2 });
-  sick.updateMs = HANGS;
+  const { cluster, world, leader, follower, leaderFaults, info, write } = await started(
+    { checkQuorum: false },
+    { hosts: 2 },
+  );
+  leaderFaults.updateMs = HANGS;
   write(leader);
   await world.run(1_500);
   cluster.machine(follower).disk.fault = ({ path }) => (path.startsWith("/wal") ? "stuck" : undefined);
@@ -93,7 +96,7 @@ test("a stalled leader stays while no other voter has its whole log", async () =
 
 test("a hanging follower is found in a shard that quiesces, and wakes nobody", async () => {
   const { cluster, world, leader, follower, info } = await started({ quiesceTicks: 2 });
-  cluster.machine(follower).sickness.updateMs = HANGS;
+  cluster.machine(follower).appFaults.updateMs = HANGS;
   await cluster.put(leader, "a", "2");
   await world.run(10_000);
   assert.equal(info(follower).trouble?.kind, "stalled");
@@ -109,8 +112,8 @@ test("a follower whose log hangs is stalled, and cannot be helped by a restart",
 });
 
 test("a leader with a hanging update counts as stalled even while a snapshot waits for that update", async () => {
-  const { cluster, world, leader, sick, info, write } = await started();
-  sick.updateMs = HANGS;
+  const { cluster, world, leader, leaderFaults, info, write } = await started();
+  leaderFaults.updateMs = HANGS;
   write(leader);
   await world.run(100);
   cluster.host(leader).requestSnapshot(SHARD, {});
@@ -121,9 +124,9 @@ test("a leader with a hanging update counts as stalled even while a snapshot wai
 
 test("a command that hangs on all replicas moves nothing, and each replica names the entry", async () => {
   const { cluster, world, leader, info, write } = await started();
-  for (const { sickness } of cluster.machines) sickness.hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
+  for (const { appFaults } of cluster.machines) appFaults.hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
   // The leader gets the last good command in one batch with the bad one, and the followers by itself.
-  cluster.machine(leader).sickness.updateMs = 90;
+  cluster.machine(leader).appFaults.updateMs = 90;
   const { term, applied } = info(leader);
   for (const value of ["good", "good", "poison"]) {
     write(leader, {}, value);
@@ -138,9 +141,9 @@ test("a command that hangs on all replicas moves nothing, and each replica names
 });
 
 test("a long command that ends a little later on the leader is no stall", async () => {
-  const { cluster, world, leader, sick, info, write } = await started();
-  for (const { sickness } of cluster.machines) sickness.updateMs = 20_000;
-  sick.updateMs = 21_500;
+  const { cluster, world, leader, leaderFaults, info, write } = await started();
+  for (const { appFaults } of cluster.machines) appFaults.updateMs = 20_000;
+  leaderFaults.updateMs = 21_500;
   const { term } = info(leader);
   assert.equal((await world.until(write(leader, REMOTE).completed)).code, "completed");
   assert.equal(info(leader).term, term);
@@ -148,13 +151,13 @@ test("a long command that ends a little later on the leader is no stall", async 
 });
 
 test("a slow leader transfers leadership, stays slow while entries come, and is healthy again once it is fast", async () => {
-  const { cluster, leader, sick, info, load } = await started();
-  sick.updateMs = 300;
+  const { cluster, leader, leaderFaults, info, load } = await started();
+  leaderFaults.updateMs = 300;
   assert.ok((await load(6_000)) < 20);
   assert.notEqual(cluster.leaderNow(), leader);
   await load(30_000);
   assert.equal(info(leader).trouble?.kind, "slow");
-  sick.cure();
+  leaderFaults.clear();
   await load(2_000);
   assert.equal(info(leader).trouble, undefined);
   await cluster.close();
@@ -163,10 +166,10 @@ test("a slow leader transfers leadership, stays slow while entries come, and is 
 test("leadership stays if all replicas are equally slow, and if only a follower is a little slow", async () => {
   const { cluster, leader, follower, info, load } = await started();
   const { term } = info(leader);
-  cluster.machine(follower).sickness.updateMs = 300;
+  cluster.machine(follower).appFaults.updateMs = 300;
   await load(20_000);
   assert.equal(info(follower).trouble, undefined);
-  for (const { sickness, number } of cluster.machines) sickness.updateMs = number === leader ? 400 : 300;
+  for (const { appFaults, number } of cluster.machines) appFaults.updateMs = number === leader ? 400 : 300;
   await load(60_000);
   assert.equal(info(leader).term, term);
   for (const { number } of cluster.machines) assert.equal(info(number).trouble, undefined);
@@ -176,19 +179,19 @@ test("leadership stays if all replicas are equally slow, and if only a follower 
 test("a follower that is stuck in an entry that it got during an earlier update does not count as faster", async () => {
   const { cluster, world, leader, info, load, write } = await started();
   const { term } = info(leader);
-  for (const { sickness } of cluster.machines) sickness.updateMs = 300;
+  for (const { appFaults } of cluster.machines) appFaults.updateMs = 300;
   await load(20_000);
   await world.run(400);
   // The second command is committed when the leader has applied the first one, and the followers have not.
-  cluster.machine(leader).sickness.updateMs = 100;
+  cluster.machine(leader).appFaults.updateMs = 100;
   write(leader);
   await world.run(200);
-  for (const { sickness } of cluster.machines) sickness.updateMs = 4_000;
+  for (const { appFaults } of cluster.machines) appFaults.updateMs = 4_000;
   const slow = write(leader);
   await world.run(6_000);
   assert.equal(slow.outcome?.code, "completed");
   assert.equal(info(leader).term, term);
-  for (const { sickness } of cluster.machines) sickness.cure();
+  for (const { appFaults } of cluster.machines) appFaults.clear();
   await cluster.close();
 });
 
@@ -197,7 +200,7 @@ test("leadership does not circle if leading is what makes a replica slow", async
   const { term } = info(leader);
   const follow = cluster.env.timers.every(50, () => {
     const at = cluster.leaderNow();
-    for (const { sickness, number } of cluster.machines) sickness.updateMs = number === at ? 300 : 0;
+    for (const { appFaults, number } of cluster.machines) appFaults.updateMs = number === at ? 300 : 0;
   });
   await load(55_000);
   assert.equal(info(leader).term, term + 2);
@@ -209,7 +212,7 @@ test("leadership does not circle if leading is what makes a replica slow", async
 
 test("a follower whose every update takes seconds reports trouble continuously", async () => {
   const { cluster, follower, info, load } = await started();
-  cluster.machine(follower).sickness.updateMs = 3_500;
+  cluster.machine(follower).appFaults.updateMs = 3_500;
   await load(20_000);
   for (let i = 0; i < 40; i++) {
     await load(250);
@@ -218,8 +221,8 @@ test("a follower whose every update takes seconds reports trouble continuously",
 });
 
 test("a stalled replica stops without its state machine, and starts again with a new one", async () => {
-  const { cluster, world, leader, sick, info, write } = await started();
-  sick.updateMs = HANGS;
+  const { cluster, world, leader, leaderFaults, info, write } = await started();
+  leaderFaults.updateMs = HANGS;
   write(leader);
   await world.run(4_000);
   const host = cluster.host(leader);
@@ -232,8 +235,8 @@ test("a stalled replica stops without its state machine, and starts again with a
 });
 
 test("the directory of an on-disk machine is not opened again before its hanging update has ended", async () => {
-  const { cluster, world, leader, sick, info, write } = await started({}, { onDisk: true });
-  sick.updateMs = HANGS;
+  const { cluster, world, leader, leaderFaults, info, write } = await started({}, { onDisk: true });
+  leaderFaults.updateMs = HANGS;
   write(leader);
   await world.run(4_000);
   assert.equal(info(leader).trouble?.canRestart, false);
@@ -242,8 +245,8 @@ test("the directory of an on-disk machine is not opened again before its hanging
   const restart = () => host.restartReplica(SHARD, leader + 1, new Map([[app.name, app]]));
   await world.until(host.stopReplica(SHARD, leader + 1), 1_000);
   await world.until(assert.rejects(restart(), { code: "DL_ERR_SYSTEM_BUSY", message: /restart the process/ }));
-  assert.equal(sick.created, 1);
-  sick.cure();
+  assert.equal(leaderFaults.created, 1);
+  leaderFaults.clear();
   await world.run(100);
   await world.until(restart());
   assert.equal(await cluster.get(leader, "a"), "2");

@@ -3,12 +3,12 @@
  * must elect a new one without any request; the dead node then returns and must catch up.
  */
 import { type SimNode, Violation, type World } from "./model.js";
-import { allRest } from "./pulse.js";
+import { allQuiesced } from "./pulse.js";
 
 /** Limit for each of the three steps, in election timeouts of the slowest clock. */
 const TIMEOUTS = 20;
 
-export class RestPhase {
+export class QuiescencePhase {
   readonly #world: World;
   readonly #slowestMs: number;
 
@@ -24,7 +24,7 @@ export class RestPhase {
     if (quiesceAfterMs === 0 || world.ledger.stranded > 0 || world.repair.hopeless) return;
     if (world.ledger.poisonedAt !== undefined) return;
     const idleMs = this.#slowestMs * (quiesceAfterMs / electionTimeoutMs);
-    await this.#until("rests", idleMs, () => allRest(world));
+    await this.#until("quiesces", idleMs, () => allQuiesced(world));
     const leader = world.leader();
     if (leader?.core === undefined || world.ledger.membership.voters.size < 3) return;
     // The node may find its disk damaged and refuse to run.
@@ -53,10 +53,10 @@ export class RestPhase {
       const nodes = [...world.nodes.values()].map((node) => {
         const { core } = node;
         if (core === undefined) return `${node.id} down`;
-        const rest = core.quiesced ? " at rest" : "";
-        return `${node.id} ${core.role} term ${core.term} leader ${core.leaderId} ${core.commit}/${core.last}${rest}`;
+        const note = core.quiesced ? " quiescent" : "";
+        return `${node.id} ${core.role} term ${core.term} leader ${core.leaderId} ${core.commit}/${core.last}${note}`;
       });
-      throw new Violation("L2", `a shard at rest never ${what}: ${nodes.join("; ")}`);
+      throw new Violation("L2", `an idle shard never ${what}: ${nodes.join("; ")}`);
     }
   }
 }

@@ -3,8 +3,8 @@ import type { App, Result, SmEntry, SnapshotFiles, SnapshotSink } from "../../..
 import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 
-export class Sickness {
-  /** Time that each update takes; Infinity: it hangs until `cure`. */
+export class AppFaults {
+  /** Time that each update takes; Infinity: it hangs until `clear`. */
   updateMs = 0;
   /** Updates with such a command hang. */
   hangsOn: ((command: Uint8Array) => boolean) | undefined;
@@ -27,8 +27,8 @@ export class Sickness {
   }
 
   /**
-   * Damages the data of the shard's replica on this host for good: reads and snapshots of its machine fail, also after
-   * restarts and `cure`. A new replica of the shard on this host is sound.
+   * Permanently damages the data of the shard's replica on this host: reads and snapshots of its machine fail, also
+   * after restarts and `clear`. A new replica of the shard on this host is healthy.
    */
   damage(shardId: number): void {
     const replicaId = this.#started.get(shardId);
@@ -40,8 +40,8 @@ export class Sickness {
     return this.#damaged.get(shardId);
   }
 
-  /** Hanging updates go on. */
-  cure(): void {
+  /** Hanging updates continue. */
+  clear(): void {
     const hanging = [...this.#hanging.values()];
     this.processEnded();
     for (const { resume } of hanging) resume();
@@ -54,23 +54,23 @@ export class Sickness {
     this.#hanging.clear();
   }
 
-  /** While the host is well, the machines behave exactly like those of `app`, so that seeds keep their histories. */
-  infect(app: App): App {
+  /** While the host is healthy, the machines behave exactly like those of `app`, so that seeds keep their histories. */
+  wrap(app: App): App {
     if (app.kind === "memory") throw new TypeError("only machines that take batches are supported");
     if (app.kind === "onDisk") {
       const { name, kind } = app;
       return {
         name,
         kind,
-        create: (shardId, id, place) => this.#infected(app.create(shardId, id, place), shardId, id),
+        create: (shardId, id, place) => this.#wrapMachine(app.create(shardId, id, place), shardId, id),
       };
     }
-    const create: typeof app.create = (shardId, id) => this.#infected(app.create(shardId, id), shardId, id);
+    const create: typeof app.create = (shardId, id) => this.#wrapMachine(app.create(shardId, id), shardId, id);
     return { ...app, create };
   }
 
-  #infected<M extends Updating>(machine: M | Promise<M>, shardId: number, replicaId: number): M {
-    if (machine instanceof Promise) throw new TypeError("only machines that are created at once are supported");
+  #wrapMachine<M extends Updating>(machine: M | Promise<M>, shardId: number, replicaId: number): M {
+    if (machine instanceof Promise) throw new TypeError("only machines that are created synchronously are supported");
     const update = machine.update.bind(machine);
     this.created += 1;
     this.#hanging.delete(shardId);
