@@ -90,8 +90,8 @@ export interface KeyspaceReport {
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
-   * Counts of the effects that have failed permanently without a `failed` handler, and that their shards still list.
-   * Absent if there are none.
+   * Counts of the given-up effects that their shards still list. An effect is given up if it fails permanently without
+   * a `failed` handler, or if an import replaces its object. Absent if there are none.
    */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */

@@ -14,7 +14,7 @@ import { OverloadPeriod } from "../../overload-period.js";
  * does not change it.
  */
 const INTERVALS = 5;
-/** The backlog is not considered overloaded until its oldest call has waited for this fraction of its timeout. */
+/** An overload period does not begin until the backlog's oldest call has waited for this fraction of its timeout. */
 const OBSERVED_SHARE = 0.25;
 /** The fraction of its timeout that a call may wait during an overload. */
 export const OVERLOAD_WAIT_SHARE = 0.1;

@@ -93,8 +93,8 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // A call that timed out before it was ever sent indicates overload, but only if enough other calls were
-        // answered meanwhile. During an outage calls time out too, but the queue does not advance.
+        // A call that timed out before it was sent, or resent with a corrected deadline, indicates overload only if
+        // enough other calls were answered meanwhile. During an outage calls time out too, but the queue stalls.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
