@@ -11,7 +11,7 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import type { ObjectClient, ObjectRecord } from "../../nodehost/objects.js";
 import { command, positive, read } from "../command.js";
-import { DISTANCE_TEST, PATIENT, prepareCopy } from "../faults/processes/distance.js";
+import { DISTANCE_TEST, LONG_TIMEOUT, prepareCopy } from "../faults/processes/distance.js";
 import { Archive, Ledger, Note } from "../kit/bulk-app.js";
 import { DRUMLINE, ROOT } from "../kit/end-to-end.js";
 import { Machines } from "../kit/machines.js";
@@ -39,9 +39,9 @@ async function timeOf(work: Work): Promise<number> {
   return performance.now() - beganMs;
 }
 
-async function medianTime(work: Work, goesOn = (runs: number) => runs < 9): Promise<number> {
+async function medianTime(work: Work, shouldRepeat = (runs: number) => runs < 9): Promise<number> {
   const times: number[] = [];
-  while (goesOn(times.length)) times.push(await timeOf(work));
+  while (shouldRepeat(times.length)) times.push(await timeOf(work));
   return medianOf(times);
 }
 
@@ -159,7 +159,7 @@ async function transfers(world: Machines, client: ObjectClient, copy: string): P
       2 * megabytes,
     ),
   };
-  await world.admin.deleteKeyspace(copy, PATIENT);
+  await world.admin.deleteKeyspace(copy, LONG_TIMEOUT);
   return figures;
 }
 
@@ -183,7 +183,7 @@ const world = new Machines({ after() {} }, await tempDir(), { count: 4, app: "bu
 await world.setLinks(() => ({ roundTripMs: 0 }));
 await world.found(shards);
 world.machine(3).serve();
-const client = await world.connect({ keyspace: "main", ...PATIENT });
+const client = await world.connect({ keyspace: "main", ...LONG_TIMEOUT });
 await client.import(rows());
 await client.import(notes());
 const near = await measure(world, client, 0);

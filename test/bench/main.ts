@@ -1,6 +1,6 @@
 /**
  * `npm run bench`: measures each system with three processes on this machine, with a real fsync. It begins with the
- * path that users take (accounts/), and goes on with the engine. See docs/performance.md.
+ * path that users take (accounts/), and continues with the engine. See docs/performance.md.
  */
 import { tmpdir } from "node:os";
 import { SingleBar } from "cli-progress";

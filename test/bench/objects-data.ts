@@ -63,7 +63,7 @@ async function load(call: (n: number) => Promise<unknown>, clients = CLIENTS, fo
   return times;
 }
 
-/** The two loads take turns. Calls are counted by processor time, too, which other programs disturb less. */
+/** The two loads take turns. Calls are counted by CPU time, too, which other programs disturb less. */
 async function compare(what: string, loads: readonly ((n: number) => Promise<unknown>)[]): Promise<void> {
   const rows = loads.map((call) => ({ call, rates: [] as number[], costs: [] as number[] }));
   for (let round = -1; round < ROUNDS; round++) {

@@ -1,4 +1,7 @@
-/** Measures effects that return at once beside commands, and a million timers, with one voter and the client in one process. */
+/**
+ * Measures effects that return immediately beside commands, and a million timers, with one voter and the client in one
+ * process.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,5 +1,5 @@
 /**
- * Measures the processor time of taking the first row of a collection, on disk and in memory, with one voter and the
+ * Measures the CPU time of taking the first row of a collection, on disk and in memory, with one voter and the
  * client in one process: `npm run bench -- --rows objects-queue`.
  */
 import { mkdtemp, rm } from "node:fs/promises";
@@ -11,7 +11,7 @@ import { collection, defineObject, type ObjectStorage } from "../../nodehost/obj
 const ROUNDS = 3;
 const FILL_ROWS = 5_000;
 const ROWS = 120_000;
-/** Rows that a round takes, rows in one command, and calls under way. */
+/** Rows that a round takes, rows in one command, and calls in flight. */
 const LOADS = {
   "one call at a time": { rows: 1_000, each: 1, callers: 1 },
   "64 calls at a time": { rows: 10_000, each: 1, callers: 64 },
@@ -42,7 +42,7 @@ async function filled(data: string, storage: ObjectStorage): Promise<OpenDeploym
   return await open(options);
 }
 
-/** Resolves to the microseconds of processor time for each row. */
+/** Resolves to the microseconds of CPU time for each row. */
 async function costOf(drumline: OpenDeployment, load: (typeof LOADS)[keyof typeof LOADS]): Promise<number> {
   const queue = drumline.object<typeof Queue>("queue", "q");
   const before = process.cpuUsage();

@@ -25,7 +25,7 @@ const ROUND_MS = 3_000;
 /** The JIT compiler needs this long to optimize the hot paths when four processes share the cores. */
 const WARMUP_MS = 8_000;
 const MANY = 1_000_000;
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 
 type Load = (n: number) => Promise<unknown>;
 
@@ -55,7 +55,7 @@ async function compare(drumline: ObjectClient, shards: ShardClient, rawIds: read
   };
   const put: Load = (n) => {
     const command = encodeKvCommand({ op: "put", key: kvBytes(`note ${n % KEYS}`), value: kvBytes(text(n)) });
-    return shards.propose(rawIds[(n % KEYS) % SHARDS] ?? 0, command, PATIENT);
+    return shards.propose(rawIds[(n % KEYS) % SHARDS] ?? 0, command, LONG_TIMEOUT);
   };
   const loads: Record<string, Load> = {
     "raw commands": put,
@@ -90,7 +90,7 @@ async function fill(cluster: LocalCluster, drumline: ObjectClient, shards: Shard
   console.log(`1 million objects, import: ${await seconds(() => drumline.import(many()))}, ${memory()}`);
   const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
   for (const { name, apiAddress } of cluster.hosts) {
-    const save = () => Promise.all(shardIds.map((id) => shards.host(apiAddress).requestSnapshot(id, {}, PATIENT)));
+    const save = () => Promise.all(shardIds.map((id) => shards.host(apiAddress).requestSnapshot(id, {}, LONG_TIMEOUT)));
     console.log(`snapshots of all shards on ${name}: ${await seconds(save)}`);
   }
   for (const host of cluster.hosts) await host.process.kill();
@@ -118,9 +118,9 @@ try {
     masters.createKeyspace("main", { app: "objects-note", shards: SHARDS }),
   );
   const rawIds = await masters.createShards(SHARDS, { app: "kv" });
-  await Promise.all([masters.waitForKeyspace("main", PATIENT), masters.waitForShards(rawIds, PATIENT)]);
+  await Promise.all([masters.waitForKeyspace("main", LONG_TIMEOUT), masters.waitForShards(rawIds, LONG_TIMEOUT)]);
   const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
-  const [drumline, registry] = await Promise.all([connect(addresses, PATIENT), ShardRegistry.open(addresses)]);
+  const [drumline, registry] = await Promise.all([connect(addresses, LONG_TIMEOUT), ShardRegistry.open(addresses)]);
   const shards = new ShardClient(registry);
   clients.push(drumline, shards, registry);
   console.log(`${CLIENTS} clients, ${TEXT_CHARS} B, ${SHARDS} shards; medians of ${ROUNDS} rounds`);

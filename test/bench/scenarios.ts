@@ -361,7 +361,7 @@ export const SCENARIOS: readonly Scenario[] = [
     kills: 100,
     only: WITH_DRAGONBOAT,
   },
-  ...MANY.flatMap(atRest),
+  ...MANY.flatMap(idleScenarios),
   ...MANY.map(
     ({ groups, id, title, with: only }): Scenario => ({
       id: `many${id}`,
@@ -374,7 +374,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ),
 ];
 
-function atRest(many: (typeof MANY)[number]): Scenario[] {
+function idleScenarios(many: (typeof MANY)[number]): Scenario[] {
   const compared = many.with === WITH_DRAGONBOAT;
   const row = {
     plan: plan({ groups: many.groups, rttMs: MANY_RTT_MS, quiesce: true }),

@@ -13,7 +13,7 @@ import type { Answer, Command, Plan, Report, StateReport, Times, Window } from "
 const PROCESSES = 3;
 const START_LIMIT_MS = 90_000;
 const EQUAL_LIMIT_MS = 20_000;
-const EQUAL_LOOK_MS = 50;
+const EQUAL_POLL_MS = 50;
 
 /** Command that starts a process of a system; the data directory is appended to the arguments. */
 export interface Program {
@@ -288,7 +288,7 @@ export class Running {
         const found = states.map((s) => `${s.applied} (${s.hash.slice(0, 8)})`).join(", ");
         throw new Error(`${acked} commands acknowledged, ${failed} failed, applied: ${found} (${this.#plan.shape})`);
       }
-      await new Promise((resolve) => setTimeout(resolve, EQUAL_LOOK_MS));
+      await new Promise((resolve) => setTimeout(resolve, EQUAL_POLL_MS));
     }
   }
 }

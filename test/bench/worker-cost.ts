@@ -1,5 +1,5 @@
 /**
- * Measures the cost of calling a state machine in a worker thread: processor time of both threads per command for
+ * Measures the cost of calling a state machine in a worker thread: CPU time of both threads per command for
  * several batch sizes, compared with the same machine in this thread. Run `node dist/test/bench/worker-cost.js` after
  * `npm run build`; takes seconds.
  */
@@ -11,7 +11,7 @@ const BATCHES = [1, 16, 64, 256];
 const CALLS = 4_000;
 const REPETITIONS = 5;
 
-/** Microseconds of processor time per command. */
+/** Microseconds of CPU time per command. */
 async function cost(machine: StateMachine, batch: number): Promise<number> {
   const cmd = new Uint8Array(PAYLOAD_BYTES);
   const entries: readonly SmEntry[] = Array.from({ length: batch }, (_, index) => ({ index, cmd }));

@@ -57,7 +57,7 @@ export class Build {
   }
 
   /** Runs one command; resolves to the last line of its output. */
-  async order<T>(...args: readonly string[]): Promise<T> {
+  async command<T>(...args: readonly string[]): Promise<T> {
     const options = { cwd: this.#cwd, env: childEnvironment(), maxBuffer: 64 * 1024 * 1024 };
     const { stdout } = await promisify(execFile)(process.execPath, [this.#program, ...args, "--json"], options);
     return JSON.parse(stdout.trimEnd().split("\n").at(-1) ?? "");
@@ -66,10 +66,10 @@ export class Build {
   /** The lists that a master returns: hosts, shards, operations and events. */
   async answers(...flags: readonly string[]): Promise<RecordedAnswers> {
     const [{ hosts }, { shards }, { operations }, { events }] = await Promise.all([
-      this.order<Pick<RecordedAnswers, "hosts">>("host", "list", ...flags),
-      this.order<Pick<RecordedAnswers, "shards">>("shard", "list", ...flags),
-      this.order<Pick<RecordedAnswers, "operations">>("op", "list", "--all", ...flags),
-      this.order<Pick<RecordedAnswers, "events">>("events", ...flags),
+      this.command<Pick<RecordedAnswers, "hosts">>("host", "list", ...flags),
+      this.command<Pick<RecordedAnswers, "shards">>("shard", "list", ...flags),
+      this.command<Pick<RecordedAnswers, "operations">>("op", "list", "--all", ...flags),
+      this.command<Pick<RecordedAnswers, "events">>("events", ...flags),
     ]);
     return { hosts, shards, operations, events };
   }

@@ -79,14 +79,14 @@ for (const release of recordings()) {
     unpack(release, top, ["host-1", "master-1"]);
     const { int } = seededRandom(SEED);
     for (const directory of [join(top, "host-1"), join(top, "master-1")]) {
-      const sound = await inspect(directory);
-      assert.deepEqual(sound.problems, []);
-      assert.deepEqual(await inspect(directory), sound);
-      for (const { file, offset } of placesIn(directory, sound, int)) {
+      const intact = await inspect(directory);
+      assert.deepEqual(intact.problems, []);
+      assert.deepEqual(await inspect(directory), intact);
+      for (const { file, offset } of placesIn(directory, intact, int)) {
         const bit = 1 << int(8);
         flip(join(directory, file), offset, bit);
         const found = await inspect(directory).catch(errorText);
-        assert.notDeepEqual(found, sound, `bit ${bit} at ${offset} of ${file}`);
+        assert.notDeepEqual(found, intact, `bit ${bit} at ${offset} of ${file}`);
         flip(join(directory, file), offset, bit);
       }
     }

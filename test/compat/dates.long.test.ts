@@ -22,13 +22,13 @@ type Reader = Pick<browser.BrowserClient, "object" | "follow"> | ObjectClient;
 
 const AT = new Date("2030-01-31T12:00:00.123Z");
 const AS_JSON = '{"$object":"2030-01-31T12:00:00.123Z"}';
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.meta.url));
 const UNREADABLE = /tag 18 of a value is unknown/;
 
 async function opened(t: TestContext, { open }: typeof server, options: Partial<server.OpenDeploymentOptions>) {
   const data = options.data ?? (await tempDir());
-  const drumline = await open({ objects: [Calendar], shards: 2, objectsPort: 0, ...PATIENT, ...options, data });
+  const drumline = await open({ objects: [Calendar], shards: 2, objectsPort: 0, ...LONG_TIMEOUT, ...options, data });
   t.after(() => drumline.close());
   return drumline;
 }
@@ -121,7 +121,7 @@ test("the clients of 0.3 get an error for a Date, and their other calls still wo
   const oldObjects = await old.objects();
   const drumline = await opened(t, server, {});
   await passesDates(drumline, "node");
-  const client = await oldObjects.connect(drumline.addresses.api, PATIENT);
+  const client = await oldObjects.connect(drumline.addresses.api, LONG_TIMEOUT);
   t.after(() => client.close());
   await refusesDates(client);
   await assert.rejects(all(client.export()), UNREADABLE);

@@ -25,7 +25,7 @@ import { HANG_MS } from "../kit/wait.js";
 import { oldBuild, PEERS } from "./old-build.js";
 
 const [V02, V03] = ["d0943532", "ef507d80"];
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const MINUTE = 60_000;
 
 /** Starts a host of a release, or of the present build, and resolves to its address. */
@@ -90,15 +90,15 @@ function cases(): Case[] {
 
 /** Calls travel on the call stream, and the error of a watch in a trailer. */
 async function errorOf(shards: ShardClient, { call, isWatch }: Case): Promise<OpError> {
-  const watch = () => shards.watch(1, encodeWatchQuery(call), PATIENT)[Symbol.asyncIterator]().next();
-  const error = await (isWatch ? watch() : shards.callObject(call, PATIENT)).catch((thrown: unknown) => thrown);
+  const watch = () => shards.watch(1, encodeWatchQuery(call), LONG_TIMEOUT)[Symbol.asyncIterator]().next();
+  const error = await (isWatch ? watch() : shards.callObject(call, LONG_TIMEOUT)).catch((thrown: unknown) => thrown);
   assert.ok(isOpError(error), `${call.name} does not fail`);
   return error;
 }
 
 /** Checks one good record, then one of an unknown type, and resolves to the second error. Nothing may be written. */
 async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<unknown> {
-  const operate = createOperationCaller((call) => shards.callObject(call, PATIENT));
+  const operate = createOperationCaller((call) => shards.callObject(call, LONG_TIMEOUT));
   const target: Parameters<typeof run>[1] = {
     operate,
     shardOf: async () => 1,
@@ -106,7 +106,7 @@ async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<u
   };
   const check = (type: string) => run([{ type, key: "dry", state: {} }], target, { dryRun: true });
   assert.deepEqual(await check("room"), { imported: 0, skipped: 0 });
-  assert.deepEqual(await shards.listObjects({ shardId: 1, type: "room", limit: 9 }, PATIENT), []);
+  assert.deepEqual(await shards.listObjects({ shardId: 1, type: "room", limit: 9 }, LONG_TIMEOUT), []);
   return await check("hall").catch((error: unknown) => error);
 }
 

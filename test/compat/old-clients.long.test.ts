@@ -19,7 +19,7 @@ import { releases } from "./pack.js";
 
 type Desk = Office["Desk"];
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 /** Serves pages with this client, and resolves to their address. */
 async function servePages(t: TestContext, drumline: objects.ObjectClient, type: Desk): Promise<string> {
@@ -66,7 +66,7 @@ for (const release of releases().filter((one) => !WITHOUT_OPEN.includes(one))) {
       const old = await oldBuild(release);
       const oldObjects = await old.objects();
       const [then, now] = [defineOffice(oldObjects, { isUp: false }), defineOffice(objects, { isUp: true })];
-      const options = { data: await tempDir(), shards: 2, storage, ...PATIENT };
+      const options = { data: await tempDir(), shards: 2, storage, ...LONG_TIMEOUT };
       const before = await (await old.server()).open({ ...options, objects: Object.values(then) });
       try {
         await before.object(then.Desk, "kept").note("before");
@@ -78,7 +78,7 @@ for (const release of releases().filter((one) => !WITHOUT_OPEN.includes(one))) {
       const drumline = await server.open({ ...options, objects: Object.values(now) });
       let client: objects.ObjectClient | undefined;
       try {
-        client = await oldObjects.connect(drumline.addresses.api, PATIENT);
+        client = await oldObjects.connect(drumline.addresses.api, LONG_TIMEOUT);
         await useNode(client);
         const script = readFileSync(join(old.home, "dist", "browser.min.mjs"), "utf8");
         const [ofToday, ofRelease] = [await servePages(t, drumline, now.Desk), await servePages(t, client, then.Desk)];

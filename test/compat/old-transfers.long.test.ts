@@ -9,7 +9,7 @@ import { volume } from "../kit/volume.js";
 import { HANG_MS } from "../kit/wait.js";
 import { oldBuild, PEERS } from "./old-build.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const ROWS = 4_100;
 
 function defineRoom({ defineObject, collection }: typeof objects) {
@@ -28,10 +28,10 @@ function defineRoom({ defineObject, collection }: typeof objects) {
 test("clients of 0.3 and of this build read each other's exports", async (t) => {
   const old = await oldBuild("ef507d80");
   const Room = defineRoom(objects);
-  const host = await server.open({ objects: [Room], data: await tempDir(), shards: 1, ...PATIENT });
+  const host = await server.open({ objects: [Room], data: await tempDir(), shards: 1, ...LONG_TIMEOUT });
   t.after(() => host.close());
-  const then = await (await old.objects()).connect(host.addresses.api, PATIENT);
-  const now = await objects.connect(host.addresses.api, PATIENT);
+  const then = await (await old.objects()).connect(host.addresses.api, LONG_TIMEOUT);
+  const now = await objects.connect(host.addresses.api, LONG_TIMEOUT);
   t.after(() => [then, now].map((client) => client.close()));
   const room = now.object(Room, "a");
   await room.fill(ROWS);
@@ -72,10 +72,10 @@ for (const [release, hosts] of TRIED.flatMap(({ release }) => [
   test(`on hosts of ${hosts}, clients of ${release} and this build read the same records, keys and rows in the same order`, async (t) => {
     const old = await oldBuild(release);
     const [{ open }, library] = hosts === "today" ? [server, objects] : [await old.server(), await old.objects()];
-    const host = await open({ objects: [defineRoom(library)], data: await tempDir(), shards: 5, ...PATIENT });
+    const host = await open({ objects: [defineRoom(library)], data: await tempDir(), shards: 5, ...LONG_TIMEOUT });
     t.after(() => host.close());
-    const then = await (await old.objects()).connect(host.addresses.api, PATIENT);
-    const now = await objects.connect(host.addresses.api, PATIENT);
+    const then = await (await old.objects()).connect(host.addresses.api, LONG_TIMEOUT);
+    const now = await objects.connect(host.addresses.api, LONG_TIMEOUT);
     t.after(() => [then, now].map((client) => client.close()));
     const readAll = async (client: objects.ObjectClient) => {
       const rows: unknown[] = [];

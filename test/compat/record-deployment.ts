@@ -42,7 +42,7 @@ const NOTES = fileURLToPath(new URL("./notes-app.js", import.meta.url));
 const NOTES_SHARD = 1000;
 /** The tick is long, so that a busy machine causes few elections. */
 const RTT_MS = 200;
-const PATIENCE_MS = 120_000;
+const MAX_WAIT_MS = 120_000;
 const TICKS = ["--rtt-ms", String(RTT_MS)];
 
 interface Made {
@@ -58,7 +58,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
   const build = await Build.open(home, top);
   try {
     await startMasters(build);
-    const deploymentId = (await build.order<{ deploymentId: number }>("status")).deploymentId;
+    const deploymentId = (await build.command<{ deploymentId: number }>("status")).deploymentId;
     await startByHand(build, { top, deploymentId });
     const objectsUrl = hasObjects(home) ? exportUrl(home, "drumline/objects") : undefined;
     const objects: Objects | undefined = objectsUrl === undefined ? undefined : await import(objectsUrl);
@@ -88,14 +88,14 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     const office = hasOffice ? new OfficeRecorder({ ...made, objects }) : undefined;
     await office?.begin();
     await changeMembers(build);
-    await giveOrders(build);
-    await build.order("scheduler", "pause", "--reason", "recorded");
+    await runAdminCommands(build);
+    await build.command("scheduler", "pause", "--reason", "recorded");
     const offices = await office?.finish();
     const diaries = await diary?.finish();
     // Late, because the answers that it leaves expire after five minutes.
     await recorder?.write();
     const exports = await exportAll(made, deploymentId);
-    const hosts = await lookAtHosts(made, written);
+    const hosts = await readHostReports(made, written);
     const masters = await build.answers();
     await build.stopAll("master");
     const recordedObjects = await recorder?.finish();
@@ -135,7 +135,7 @@ async function startMasters(build: Build): Promise<void> {
   const [host = "", port = ""] = NATS.split(":");
   await build.start("broker", "broker", "--host", host, "--port", port);
   const list = MASTERS.map(raftOf).join(",");
-  await build.order("init", "--masters", list, "--nats", `nats://${NATS}`, "--down-after", "10s");
+  await build.command("init", "--masters", list, "--nats", `nats://${NATS}`, "--down-after", "10s");
   await Promise.all(MASTERS.map((machine, i) => startMaster(build, { name: `master-${i + 1}`, machine })));
 }
 
@@ -202,10 +202,10 @@ async function startHosts(build: Build, modules: readonly string[]): Promise<voi
   await eventually(
     "all hosts are up",
     async () => {
-      const { hosts } = await build.order<{ hosts: { state: string }[] }>("host", "list");
+      const { hosts } = await build.command<{ hosts: { state: string }[] }>("host", "list");
       return hosts.filter(({ state }) => state === "up").length === HOSTS.length;
     },
-    PATIENCE_MS,
+    MAX_WAIT_MS,
   );
 }
 
@@ -214,7 +214,7 @@ type Shard = Omit<RecordedShard, "pairs">;
 async function createShards(build: Build): Promise<Shard[]> {
   say("shards");
   const create = async (name: string, app: Shard["app"], ...flags: readonly string[]): Promise<Shard> => {
-    const { shardIds } = await build.order<{ shardIds: number[] }>(
+    const { shardIds } = await build.command<{ shardIds: number[] }>(
       ...["shard", "create", "--app", app, "--name", name, "--key", `${name}-1`, ...flags],
     );
     return { name, app, shardId: shardIds[0] ?? 0 };
@@ -226,7 +226,7 @@ async function createShards(build: Build): Promise<Shard[]> {
     await create("moved", "kv", "--place", "vary=machine"),
   ];
   await create("gone", "kv");
-  await build.order("shard", "adopt", String(NOTES_SHARD), "--name", "notes");
+  await build.command("shard", "adopt", String(NOTES_SHARD), "--name", "notes");
   await allHealthy(build);
   return [...shards, { name: "notes", shardId: NOTES_SHARD, app: "notes" }];
 }
@@ -235,14 +235,14 @@ async function allHealthy(build: Build): Promise<void> {
   await eventually(
     "all shards are healthy",
     async () => {
-      const { shards } = await build.order<{ shards: { state: string; operationId: number }[] }>("shard", "list");
+      const { shards } = await build.command<{ shards: { state: string; operationId: number }[] }>("shard", "list");
       const others = shards.filter(
         ({ state, operationId }) => !/^(healthy|tombstoned)$/.test(state) || operationId !== 0,
       );
       if (others.length > 0) throw new Error(JSON.stringify(others));
       return true;
     },
-    PATIENCE_MS,
+    MAX_WAIT_MS,
   );
 }
 
@@ -266,8 +266,8 @@ async function write(clients: readonly HostClient[], shards: readonly Shard[]): 
         proposals.push(...(await underSession({ shard, round, pairs, client: holders[1] ?? holders[0] })));
       if (round === 2) continue;
       for (const client of holders) {
-        const options = { timeoutMs: PATIENCE_MS };
-        await patiently(() => client.requestSnapshot(shard.shardId, { compactionOverhead: 10 }, options));
+        const options = { timeoutMs: MAX_WAIT_MS };
+        await withRetry(() => client.requestSnapshot(shard.shardId, { compactionOverhead: 10 }, options));
       }
     }
     if (shard.app === "notes") for (const [title, text] of notes(0)) pairs.set(title, text);
@@ -277,7 +277,7 @@ async function write(clients: readonly HostClient[], shards: readonly Shard[]): 
 }
 
 /** Repeats a call while it is refused for a temporary reason, such as an election. */
-async function patiently<T>(call: () => Promise<T>): Promise<T> {
+async function withRetry<T>(call: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
       return await call();
@@ -310,7 +310,7 @@ interface Round {
 
 async function writeRound({ shard, round, pairs, client }: Round): Promise<void> {
   const propose = async (command: Uint8Array): Promise<number> =>
-    (await patiently(() => client.propose(shard.shardId, command, { timeoutMs: PATIENCE_MS }))).value;
+    (await withRetry(() => client.propose(shard.shardId, command, { timeoutMs: MAX_WAIT_MS }))).value;
   const kv = async (command: KvCommand): Promise<void> => assert.equal(await propose(encodeKvCommand(command)), 0);
   if (shard.app === "notes") {
     for (const [title, text] of notes(round)) {
@@ -343,12 +343,12 @@ async function writeRound({ shard, round, pairs, client }: Round): Promise<void>
 async function underSession({ shard, round, pairs, client }: Round): Promise<RecordedProposal[]> {
   const { shardId, app } = shard;
   const last = async (commands: readonly Uint8Array[]): Promise<RecordedProposal> => {
-    let session = await patiently(() => client.openSession(shardId, { timeoutMs: PATIENCE_MS }));
+    let session = await withRetry(() => client.openSession(shardId, { timeoutMs: MAX_WAIT_MS }));
     let value = 0;
     for (const command of commands) {
       const current = session;
-      const answer = () => client.propose(shardId, command, { session: current, timeoutMs: PATIENCE_MS });
-      ({ value } = await patiently(answer));
+      const answer = () => client.propose(shardId, command, { session: current, timeoutMs: MAX_WAIT_MS });
+      ({ value } = await withRetry(answer));
       session = { ...session, seriesId: session.seriesId + 1, respondedTo: session.seriesId };
     }
     session = { ...session, seriesId: session.seriesId - 1, respondedTo: session.respondedTo - 1 };
@@ -369,37 +369,37 @@ async function underSession({ shard, round, pairs, client }: Round): Promise<Rec
   const create = encodeKvCommand({ op: "compareAndSet", key: absent, expected: undefined, value: kvBytes("never") });
   const refused = await last([encodeKvCommand({ op: "put", key: absent, value: kvBytes("there") }), create]);
   const remove = encodeKvCommand({ op: "delete", key: absent });
-  await patiently(() => client.propose(shardId, remove, { timeoutMs: PATIENCE_MS }));
+  await withRetry(() => client.propose(shardId, remove, { timeoutMs: MAX_WAIT_MS }));
   return [once, refused];
 }
 
 /** Removes members and changes specifications, with and without placement rules. */
 async function changeMembers(build: Build): Promise<void> {
   say("members");
-  await build.order("shard", "change", "moved", "--voters", "1", "--reason", "fewer are enough");
+  await build.command("shard", "change", "moved", "--voters", "1", "--reason", "fewer are enough");
   await allHealthy(build);
-  await build.order("shard", "change", "accounts", "--place", "leader=zone=b", "--reason", "near its users");
-  await build.order("shard", "change", "moved", "--no-place");
+  await build.command("shard", "change", "accounts", "--place", "leader=zone=b", "--reason", "near its users");
+  await build.command("shard", "change", "moved", "--no-place");
   await allHealthy(build);
 }
 
 /** Operator commands; each one is a separate command of shard 0. */
-async function giveOrders(build: Build): Promise<void> {
+async function runAdminCommands(build: Build): Promise<void> {
   say("orders");
-  const { hosts } = await build.order<{ hosts: { hostId: string }[] }>("host", "list");
+  const { hosts } = await build.command<{ hosts: { hostId: string }[] }>("host", "list");
   const hostId = hosts[0]?.hostId ?? "";
-  await build.order("shard", "delete", "gone", "--yes", "--reason", "not needed");
-  await build.order("shard", "hold", "ledger", "--for", "1h", "--reason", "looked at");
-  await build.order("host", "maintenance", hostId, "--for", "1h", "--force", "--reason", "new fans");
-  await build.order("host", "undrain", hostId);
+  await build.command("shard", "delete", "gone", "--yes", "--reason", "not needed");
+  await build.command("shard", "hold", "ledger", "--for", "1h", "--reason", "looked at");
+  await build.command("host", "maintenance", hostId, "--for", "1h", "--force", "--reason", "new fans");
+  await build.command("host", "undrain", hostId);
 }
 
 async function exportAll({ build, top }: Made, deploymentId: number): Promise<Recording["exports"]> {
   say("exports and a backup");
   const to = join(top, "exports");
   mkdirSync(to);
-  await build.order("shard", "export", "accounts", "--to", join(to, "accounts"));
-  await build.order("master", "backup", "--to", join(top, "backup"));
+  await build.command("shard", "export", "accounts", "--to", join(to, "accounts"));
+  await build.command("master", "backup", "--to", join(top, "backup"));
   const runs = join("backup", String(deploymentId));
   const [run = ""] = readdirSync(join(top, runs));
   const names = readdirSync(join(top, runs, run)).filter((name) => name.startsWith("shard-"));
@@ -411,7 +411,7 @@ async function exportAll({ build, top }: Made, deploymentId: number): Promise<Re
 }
 
 /** Reports of the hosts once all replicas have the same state. */
-async function lookAtHosts(made: Made, shards: readonly RecordedShard[]): Promise<RecordedHost[]> {
+async function readHostReports(made: Made, shards: readonly RecordedShard[]): Promise<RecordedHost[]> {
   const infos = await eventually("replicas are equal", async () => {
     const asked = await Promise.all(made.clients.map((client) => client.info()));
     const replicas = asked.flatMap(({ clusterInfo }) => clusterInfo).filter(({ role }) => role !== "witness");
@@ -445,12 +445,12 @@ function plainMembership(m: Membership): RecordedMembership {
 async function restoreMaster({ build, top }: Made, from: string): Promise<RecordedAnswers> {
   say("a master made from the backup");
   const place = placeFlags("restored", RESTORED);
-  await build.order("master", "recover", "--from", join(top, from), ...place, "--yes");
+  await build.command("master", "recover", "--from", join(top, from), ...place, "--yes");
   await startMaster(build, { name: "restored", machine: RESTORED });
   const here = ["--master", apiOf(RESTORED)];
-  // Until hosts report, a restored master refuses orders about shards.
-  await eventually("it leads", () => build.order("scheduler", "resume", ...here));
-  await build.order("scheduler", "pause", "--reason", "restored", ...here);
+  // Until hosts report, a restored master refuses admin requests about shards.
+  await eventually("it leads", () => build.command("scheduler", "resume", ...here));
+  await build.command("scheduler", "pause", "--reason", "restored", ...here);
   const answers = await build.answers(...here);
   await build.stopAll();
   return answers;

@@ -14,7 +14,7 @@ import { apiOf, HOSTS } from "./places.js";
 import { keyIn, type ObjectsPlace } from "./record-objects.js";
 import type { RecordedDiary } from "./recording.js";
 
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 const HOUR_MS = 3_600_000;
 const STORAGES = ["memory", "disk"] as const;
 
@@ -42,8 +42,8 @@ export class DiaryRecorder {
     const { build, objects } = this.#place;
     for (const storage of STORAGES) {
       const keyspace = `${DIARY}-${storage}`;
-      await build.order("keyspace", "create", keyspace, "--app", DIARY, "--shards", "1", "--storage", storage);
-      const connect = () => objects.connect(HOSTS.map(apiOf), { keyspace, ...PATIENT });
+      await build.command("keyspace", "create", keyspace, "--app", DIARY, "--shards", "1", "--storage", storage);
+      const connect = () => objects.connect(HOSTS.map(apiOf), { keyspace, ...LONG_TIMEOUT });
       this.#clients.set(keyspace, await eventually(`${keyspace} is found`, connect));
     }
     await this.#write(1);
@@ -53,7 +53,7 @@ export class DiaryRecorder {
   async grow(): Promise<void> {
     const { build } = this.#place;
     for (const keyspace of this.#clients.keys()) {
-      await build.order("keyspace", "change", keyspace, "--shards", "3", "--allow-pause", "--wait");
+      await build.command("keyspace", "change", keyspace, "--shards", "3", "--allow-pause", "--wait");
     }
     await this.#write(2);
   }
@@ -63,13 +63,15 @@ export class DiaryRecorder {
     const { build, objects, top, clients } = this.#place;
     mkdirSync(join(top, DIARY));
     const recorded: RecordedDiary[] = [];
-    const { featureLevel } = await build.order<{ featureLevel: number }>("status");
+    const { featureLevel } = await build.command<{ featureLevel: number }>("status");
     for (const [keyspace, drumline] of this.#clients) {
       const replaced = shardSupports(featureLevel, "replacedEffects") ? await replaceDiary(drumline) : undefined;
       const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
-      for (const shardId of shardIds) await clients[0]?.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);
+      for (const shardId of shardIds) {
+        await clients[0]?.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT);
+      }
       const exported = join(DIARY, `${keyspace}.jsonl`);
-      await build.order("object", "export", keyspace, join(top, exported), "--force");
+      await build.command("object", "export", keyspace, join(top, exported), "--force");
       const records = Buffer.from(objects.encodeValue(await all(drumline.export()), "records")).toString("base64");
       const effectIds: Record<string, string[]> = {};
       for (const key of await all(drumline.keys(DIARY))) {

@@ -15,7 +15,7 @@ import { defineCart, type FeedAnswers, FeedCommands, feedFolder, STORAGES } from
 import { oldBuild } from "./old-build.js";
 import { blankReserves, packDirectory } from "./pack.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 /** More than one page of the feed for each shard, so that a cursor can point into a listing. */
 const CARTS = 1_200;
 
@@ -53,7 +53,7 @@ async function changeCarts(drumline: FeedClient, round: number): Promise<void> {
 }
 
 async function record(directory: string, storage: ObjectStorage): Promise<FeedAnswers> {
-  const options = { data: join(directory, "data"), storage, shards: 2, changeLog: true, ports: 0, ...PATIENT };
+  const options = { data: join(directory, "data"), storage, shards: 2, changeLog: true, ports: 0, ...LONG_TIMEOUT };
   const drumline = await (await old.server()).open({ objects: [Cart], ...options });
   const { admin, api } = drumline.addresses;
   const commands = new FeedCommands(old.home, directory);
@@ -73,7 +73,7 @@ async function record(directory: string, storage: ObjectStorage): Promise<FeedAn
   await changeCarts(drumline, 2);
   const host = new (await old.client()).HostClient(api);
   for (const { shardId } of await drumline.status()) {
-    await eventually("a snapshot", () => host.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT));
+    await eventually("a snapshot", () => host.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT));
   }
   host.close();
 

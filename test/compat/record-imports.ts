@@ -23,7 +23,7 @@ import {
 import { oldBuild } from "./old-build.js";
 import { blankReserves, packDirectory } from "./pack.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 const release = process.argv[2] ?? assert.fail("usage: record-imports.js RELEASE");
 const old = await oldBuild(release);
@@ -43,14 +43,14 @@ async function correctWithOpenWork(drumline: ObjectClient, keys: readonly [strin
 }
 
 async function record(directory: string, storage: ObjectStorage): Promise<ImportAnswers> {
-  const options = { data: join(directory, "data"), storage, shards: 2, ports: 0, ...PATIENT };
+  const options = { data: join(directory, "data"), storage, shards: 2, ports: 0, ...LONG_TIMEOUT };
   const drumline = await (await old.server()).open({ objects: [Purse], ...options });
   await assert.rejects(drumline.import(interruptedAfter(700), { onWarning() {} }), /cut off/);
   await correctWithOpenWork(drumline, CORRECTED_KEYS.inSnapshot);
   const inSnapshot = await countUnfinishedWork(drumline);
   const host = new (await old.client()).HostClient(drumline.addresses.api);
   for (const { shardId } of await drumline.status()) {
-    await eventually("a snapshot", () => host.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT));
+    await eventually("a snapshot", () => host.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT));
   }
   host.close();
 

@@ -13,7 +13,7 @@ import type { RecordedCall, RecordedObjects, RecordedPayment, RecordedRequest } 
 
 const KEYSPACE = "main";
 export const SHARDS = 2;
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 const HOUR_MS = 3_600_000;
 /** Almost the longest time for which a shard keeps an answer. */
 const KEPT_MS = 290_000;
@@ -51,15 +51,15 @@ export class ObjectsRecorder {
     this.#shardIds = shardIds;
   }
 
-  /** Creates the keyspace, and gives the other orders that came with keyspaces. */
+  /** Creates the keyspace, and runs the other admin commands that came with keyspaces. */
   static async create(place: ObjectsPlace): Promise<ObjectsRecorder> {
     const { build, objects } = place;
-    await build.order("keyspace", "create", "gone", "--app", BANK, "--shards", "1");
-    await build.order("keyspace", "delete", "gone", "--shards", "--yes", "--reason", "not needed");
-    await build.order("keyspace", "create", KEYSPACE, "--app", BANK, "--shards", String(SHARDS));
-    await build.order("shard", "defaults", "--place", "vary=zone");
-    await build.order("scheduler", "limits", "--snapshot-bandwidth", "20MB");
-    const drumline = await objects.connect(HOSTS.map(apiOf), { keyspace: KEYSPACE, ...PATIENT });
+    await build.command("keyspace", "create", "gone", "--app", BANK, "--shards", "1");
+    await build.command("keyspace", "delete", "gone", "--shards", "--yes", "--reason", "not needed");
+    await build.command("keyspace", "create", KEYSPACE, "--app", BANK, "--shards", String(SHARDS));
+    await build.command("shard", "defaults", "--place", "vary=zone");
+    await build.command("scheduler", "limits", "--snapshot-bandwidth", "20MB");
+    const drumline = await objects.connect(HOSTS.map(apiOf), { keyspace: KEYSPACE, ...LONG_TIMEOUT });
     const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
     return new ObjectsRecorder(place, drumline, shardIds);
   }
@@ -80,7 +80,7 @@ export class ObjectsRecorder {
       return true;
     });
     mkdirSync(join(top, "objects"));
-    await build.order("object", "export", KEYSPACE, join(top, EXPORT), "--force");
+    await build.command("object", "export", KEYSPACE, join(top, EXPORT), "--force");
   }
 
   async #round(round: number): Promise<void> {
@@ -128,8 +128,8 @@ export class ObjectsRecorder {
     const args = this.#place.objects.encodeValue([], "args");
     for (const client of clients) {
       // After a query the replica has applied everything that was answered.
-      await client.callObject({ shardId, type: "wallet", key: PAYER, name: "balance", args }, PATIENT);
-      await client.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);
+      await client.callObject({ shardId, type: "wallet", key: PAYER, name: "balance", args }, LONG_TIMEOUT);
+      await client.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT);
     }
   }
 
@@ -144,7 +144,7 @@ export class ObjectsRecorder {
     for await (const record of this.#drumline.export()) records.push(record);
     for (const client of clients) {
       const replica = (await client.info()).clusterInfo.find(({ shardId }) => shardId === receiver);
-      await client.stopReplica(receiver, replica?.replicaId ?? 0, PATIENT);
+      await client.stopReplica(receiver, replica?.replicaId ?? 0, LONG_TIMEOUT);
     }
     const waiting = [await this.#pay({ till: FAR_TILL, amount: 10_000 })];
     // On one host only, so that the others keep the second round in their logs.

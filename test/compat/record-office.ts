@@ -11,7 +11,7 @@ import { apiOf, HOSTS } from "./places.js";
 import { keyIn, type ObjectsPlace, SHARDS } from "./record-objects.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
 
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 const HOUR_MS = 3_600_000;
 const STORAGES = ["memory", "disk"] as const;
 const COPY = "copy-of-disk";
@@ -32,14 +32,24 @@ export class OfficeRecorder {
   async begin(): Promise<void> {
     const { build, top } = this.#place;
     for (const storage of STORAGES) {
-      await build.order("keyspace", "create", storage, "--app", OFFICE, "--shards", `${SHARDS}`, "--storage", storage);
+      await build.command(
+        "keyspace",
+        "create",
+        storage,
+        "--app",
+        OFFICE,
+        "--shards",
+        `${SHARDS}`,
+        "--storage",
+        storage,
+      );
       const drumline = await this.#connect(storage);
       await drumline.object<Office["Registry"]>("registry", CLOSED_REGISTRY).setClosed(true);
     }
     await this.#round(1);
-    await build.order("backup", "create", "--download", join(top, DOWNLOAD));
-    await build.order("restore", "--from", join(top, DOWNLOAD), "--keyspace", "disk", "--as", COPY);
-    await build.order("keyspace", "change", "memory", "--place", "vary=machine");
+    await build.command("backup", "create", "--download", join(top, DOWNLOAD));
+    await build.command("restore", "--from", join(top, DOWNLOAD), "--keyspace", "disk", "--as", COPY);
+    await build.command("keyspace", "change", "memory", "--place", "vary=machine");
   }
 
   /** Saves snapshots on every host, and writes what will be in logs. The backup comes next. */
@@ -50,8 +60,11 @@ export class OfficeRecorder {
       for (const [position, { shardId }] of (await drumline.status()).entries()) {
         for (const client of clients) {
           // After a query the replica has applied everything that was answered.
-          await client.callObject({ shardId, type: "desk", key: keyIn(position, "any"), name: "rank", args }, PATIENT);
-          await client.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT);
+          await client.callObject(
+            { shardId, type: "desk", key: keyIn(position, "any"), name: "rank", args },
+            LONG_TIMEOUT,
+          );
+          await client.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT);
         }
       }
     }
@@ -60,7 +73,7 @@ export class OfficeRecorder {
     const keyspaces: RecordedOffice[] = [];
     for (const [keyspace, drumline] of this.#clients) {
       const exported = join(OFFICE, `${keyspace}.jsonl`);
-      await build.order("object", "export", keyspace, join(top, exported), "--force");
+      await build.command("object", "export", keyspace, join(top, exported), "--force");
       const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
       const hits = await all(drumline.find<Office["Desk"], "byParity">("desk", "byParity"));
       keyspaces.push({ keyspace, shardIds, exported, hits, records: await this.#recordsOf(drumline) });
@@ -71,7 +84,7 @@ export class OfficeRecorder {
   }
 
   async #connect(keyspace: string): Promise<ObjectClient> {
-    const connect = () => this.#place.objects.connect(HOSTS.map(apiOf), { keyspace, ...PATIENT });
+    const connect = () => this.#place.objects.connect(HOSTS.map(apiOf), { keyspace, ...LONG_TIMEOUT });
     const drumline = await eventually(`${keyspace} is found`, connect);
     this.#clients.set(keyspace, drumline);
     return drumline;

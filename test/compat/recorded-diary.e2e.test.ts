@@ -80,7 +80,7 @@ for (const release of volume([newestRecording()], recordings())) {
       const { recording, top, reopened } = await open(t, release, [...DIRECTORIES, DIARY, "backup"]);
       const client = (keyspace: string) => reopened.keep(connect(HOSTS.map(apiOf), { keyspace, timeoutMs: HANG_MS }));
       const build = await Build.open(ROOT, top);
-      const order = (...words: string[]) => build.order(...words, "--master", MASTERS.map(apiOf).join(","));
+      const command = (...words: string[]) => build.command(...words, "--master", MASTERS.map(apiOf).join(","));
       await reopened.all(top);
       for (const recorded of diaries) {
         const drumline = await client(recorded.keyspace);
@@ -92,16 +92,16 @@ for (const release of volume([newestRecording()], recordings())) {
       }
 
       // The recording ends with a paused scheduler.
-      await order("scheduler", "resume");
+      await command("scheduler", "resume");
       const [inMemory = assert.fail(), onDisk = assert.fail()] = diaries;
-      await order("keyspace", "create", "imported", "--app", DIARY, "--shards", "1", "--voters", "1");
-      await order("object", "import", "imported", join(top, onDisk.exported), "--timeout", "10m");
+      await command("keyspace", "create", "imported", "--app", DIARY, "--shards", "1", "--voters", "1");
+      await command("object", "import", "imported", join(top, onDisk.exported), "--timeout", "10m");
       await checkData(await client("imported"), onDisk);
       const backup = join(top, recording.exports[0]?.directory ?? "", "..");
-      await order("restore", "--from", backup, "--keyspace", inMemory.keyspace, "--as", "restored", "--voters", "1");
+      await command("restore", "--from", backup, "--keyspace", inMemory.keyspace, "--as", "restored", "--voters", "1");
       await checkData(await client("restored"), inMemory);
-      await order("keyspace", "resume", "restored", "--yes");
-      await order("keyspace", "change", onDisk.keyspace, "--shards", "4", "--allow-pause", "--wait");
+      await command("keyspace", "resume", "restored", "--yes");
+      await command("keyspace", "change", onDisk.keyspace, "--shards", "4", "--allow-pause", "--wait");
       await checkData(await client(onDisk.keyspace), onDisk);
 
       await reopened.close();

@@ -31,7 +31,7 @@ import type { RecordedObjects, RecordedPayment } from "./recording.js";
 import { asExportedBy, DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
 
 const TWO_HOURS_MS = 2 * 3_600_000;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 function recordsOf({ records }: RecordedObjects): ObjectRecord[] {
   return decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
@@ -70,7 +70,7 @@ async function checkStoredAnswers(hosts: readonly NodeHost[], { calls }: Recorde
 }
 
 async function checkStoredResponses(host: NodeHost, { requests }: RecordedObjects): Promise<void> {
-  const server = await serveObjects(host, { address: "127.0.0.1:0", ...PATIENT });
+  const server = await serveObjects(host, { address: "127.0.0.1:0", ...LONG_TIMEOUT });
   try {
     for (const { path, headers, body, answer } of requests) {
       const response = await fetch(`http://${server.address}${path}`, { method: "POST", headers, body });
@@ -92,7 +92,7 @@ async function awaitOpenWork(drumline: ObjectClient, expected: { messages: numbe
 
 async function start(reopened: Reopened, top: string, keyspace: string) {
   const hosts = await reopened.all(top);
-  return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...PATIENT })) };
+  return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...LONG_TIMEOUT })) };
 }
 
 for (const release of volume([newestRecording()], recordings())) {
@@ -105,7 +105,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const { top, reopened } = await open(t, release, [...DIRECTORIES, "objects"]);
     const { hosts, drumline } = await start(reopened, top, keyspace);
     const build = await Build.open(ROOT, top);
-    const order = (...words: string[]) => build.order(...words, "--master", MASTERS.map(apiOf).join(","));
+    const command = (...words: string[]) => build.command(...words, "--master", MASTERS.map(apiOf).join(","));
     const expected = byName(recordsOf(recorded));
     book(expected, waiting, payer);
     const checkAll = async (): Promise<void> => {
@@ -120,7 +120,7 @@ for (const release of volume([newestRecording()], recordings())) {
     for (const { key } of boxes) assert.deepEqual(await drumline.object<Bank["Box"]>("box", key).kept(), everyValue());
 
     // The recording ends with a paused scheduler.
-    await order("scheduler", "resume");
+    await command("scheduler", "resume");
     const isRaised = (host: NodeHost): boolean => host.featureLevelOf(shardIds[0] ?? 0) === FEATURE_LEVEL;
     await eventually("the feature level rises", () => hosts.every(isRaised));
     // A command makes the shard take the new level.
@@ -129,9 +129,9 @@ for (const release of volume([newestRecording()], recordings())) {
     await awaitOpenWork(drumline, { messages: failing.length, alarms: reminded.length });
     await checkAll();
 
-    await order("keyspace", "create", "copy", "--app", "bank", "--shards", "3");
-    await order("object", "import", "copy", join(top, recorded.exported), "--timeout", "10m");
-    const copy = await reopened.keep(connect(HOSTS.map(apiOf), { keyspace: "copy", ...PATIENT }));
+    await command("keyspace", "create", "copy", "--app", "bank", "--shards", "3");
+    await command("object", "import", "copy", join(top, recorded.exported), "--timeout", "10m");
+    const copy = await reopened.keep(connect(HOSTS.map(apiOf), { keyspace: "copy", ...LONG_TIMEOUT }));
     assert.deepEqual(await exportOf(copy, release), byName(recordsOf(recorded)));
 
     const closed = failing[0]?.till ?? "";
@@ -151,7 +151,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const { NodeHost: OldHost } = await (await oldBuild(release)).library();
     const opening = OldHost.open({ raftAddress: raftOf(HOSTS[0] ?? ""), dataDir: join(top, "host-1") });
     const closing = opening.then((host) => host.close());
-    // The way back closes only if the level has risen.
+    // Rollback becomes impossible only if the level has risen.
     if (PEERS.some((peer) => peer.release === release && peer.featureLevel === FEATURE_LEVEL)) await closing;
     else await assert.rejects(closing, { code: "DL_ERR_VERSION" });
   });
@@ -162,7 +162,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const exports = recording.exports.filter(({ shardId }) => shardIds.includes(shardId));
     await importAll(top, exports, { directory: "imported", machine });
     const host = await reopened.host(join(top, "imported"), machine);
-    for (const shardId of shardIds) await host.waitReady(shardId, PATIENT);
+    for (const shardId of shardIds) await host.waitReady(shardId, LONG_TIMEOUT);
     const query = async (type: string, key: string, name: string): Promise<unknown> => {
       const shardId = shardIds[Math.floor((slotOf(key) * shardIds.length) / SLOTS)] ?? 0;
       const call = { shardId, type, key, name, args: encodeValue([], "args") };

@@ -74,7 +74,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const { recording, top, reopened } = await open(t, release, [...DIRECTORIES, OFFICE, "backup", offices.download]);
     const client = (keyspace: string) => reopened.keep(connect(HOSTS.map(apiOf), { keyspace, timeoutMs: HANG_MS }));
     const build = await Build.open(ROOT, top);
-    const order = (...words: string[]) => build.order(...words, "--master", MASTERS.map(apiOf).join(","));
+    const command = (...words: string[]) => build.command(...words, "--master", MASTERS.map(apiOf).join(","));
     await reopened.all(top);
     for (const recorded of offices.keyspaces) {
       const drumline = await client(recorded.keyspace);
@@ -85,20 +85,20 @@ for (const release of volume([newestRecording()], recordings())) {
     await checkRecords(await client(offices.copy.keyspace), offices.copy, release);
 
     // The recording ends with a paused scheduler.
-    await order("scheduler", "resume");
+    await command("scheduler", "resume");
     const [inMemory = assert.fail(), onDisk = assert.fail()] = offices.keyspaces;
     const backup = join(top, recording.exports[0]?.directory ?? "", "..");
     const restore = (from: string, keyspace: string, ...more: string[]) =>
-      order("restore", "--from", from, "--keyspace", keyspace, "--voters", "1", ...more);
-    await order("keyspace", "create", "imported", "--app", OFFICE, "--shards", "1", "--voters", "1");
-    await order("object", "import", "imported", join(top, onDisk.exported), "--timeout", "10m");
+      command("restore", "--from", from, "--keyspace", keyspace, "--voters", "1", ...more);
+    await command("keyspace", "create", "imported", "--app", OFFICE, "--shards", "1", "--voters", "1");
+    await command("object", "import", "imported", join(top, onDisk.exported), "--timeout", "10m");
     await checkData(await client("imported"), onDisk, release);
     await restore(backup, inMemory.keyspace, "--as", "restored", "--storage", "disk");
     await checkData(await client("restored"), inMemory, release);
     await restore(join(top, offices.download), offices.copy.of, "--as", "downloaded");
     await checkRecords(await client("downloaded"), offices.copy, release);
 
-    await order("keyspace", "resume", "restored", "--yes");
+    await command("keyspace", "resume", "restored", "--yes");
     const running = [...offices.keyspaces.map(({ keyspace }) => keyspace), "restored"];
     for (const keyspace of running) {
       await (await client(keyspace)).object<Office["Registry"]>("registry", offices.closedRegistry).setClosed(false);

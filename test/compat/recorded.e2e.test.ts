@@ -83,7 +83,7 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
       return asked.applied >= applied ? asked : undefined;
     });
     assert.deepEqual([info.replicaId, info.app, info.role, info.fault], [replicaId, app, role, ""], what);
-    // Object shards go on by themselves; the other recorded-*.test.ts check them.
+    // Object shards continue by themselves; the other recorded-*.test.ts check them.
     if (![BANK, OFFICE, DIARY].some((name) => app.startsWith(name)))
       assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
     const { membership } = info;

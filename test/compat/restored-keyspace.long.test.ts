@@ -45,7 +45,7 @@ for (const release of recordings()) {
     const till = copy.object<Bank["Till"]>("till", recorded.waiting[0]?.till ?? "a till");
     const { total } = await till.takings();
     await copy.object<Bank["Wallet"]>("wallet", recorded.payer).pay(recorded.waiting[0]?.till ?? "a till", 5);
-    await eventually("messages go on", async () => (await till.takings()).total > total);
+    await eventually("messages continue", async () => (await till.takings()).total > total);
     await eventually("only failing ones are left", async () => (await messagesOf(copy)) <= recorded.failing.length);
 
     const { connect } = await (await oldBuild(release)).objects();

@@ -25,7 +25,7 @@ import { releases } from "./pack.js";
 
 const TIMING = deriveTiming(4_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WAYS_OUT = /upgrade one release at a time, or stop all processes and start them with 0\.\d/;
 const MACHINES = [0, 1, 2];
 const TODAY = { library, masters, admin };
@@ -127,7 +127,7 @@ for (const release of releases().filter((one) => !PEERS.some((peer) => peer.rele
     const newClient = new ShardClient(async () => addresses);
     t.after(() => newClient.close());
     const refusal = { code: "DL_ERR_VERSION", outcome: "rejected", message: WAYS_OUT };
-    await assert.rejects(newClient.callObject(operationCall(1, "status", undefined), PATIENT), refusal);
+    await assert.rejects(newClient.callObject(operationCall(1, "status", undefined), LONG_TIMEOUT), refusal);
 
     await machines.start(2, TODAY);
     const isTold = (name: string): boolean => WAYS_OUT.test(machines.warnings.get(name) ?? "");
@@ -145,7 +145,7 @@ for (const release of releases().filter((one) => !PEERS.some((peer) => peer.rele
     for (const number of MACHINES) await machines.start(number, TODAY);
     await eventually("the level rises", async () => (await control.status()).featureLevel === FEATURE_LEVEL);
     await write("after the upgrade", MACHINES);
-    for (const key of written) assert.equal(Buffer.from((await kv.get(key, PATIENT)) ?? []).toString(), key);
+    for (const key of written) assert.equal(Buffer.from((await kv.get(key, LONG_TIMEOUT)) ?? []).toString(), key);
     assert.deepEqual(machines.faults, []);
   });
 }

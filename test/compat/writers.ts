@@ -20,7 +20,7 @@ import type { KvInput, KvOutput } from "../kit/linearizability/models.js";
 const THINK_MS = 100;
 const WRITE_TIMEOUT_MS = 5_000;
 /** Reads, and writes with a session, are repeated until they are answered. */
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 
 interface Writer {
   readonly client: ShardClient;
@@ -42,10 +42,10 @@ export class Writers {
 
   /** Starts two writers for the shard, one of them with a session. */
   async start(client: ShardClient, shardId: number): Promise<void> {
-    const session = await client.withSession(shardId, PATIENT);
+    const session = await client.withSession(shardId, LONG_TIMEOUT);
     const common = { client, shardId, answered: 0 };
     const once = (command: Uint8Array) => client.propose(shardId, command, { timeoutMs: WRITE_TIMEOUT_MS });
-    const safely = (command: Uint8Array) => session.propose(command, PATIENT);
+    const safely = (command: Uint8Array) => session.propose(command, LONG_TIMEOUT);
     for (const writer of [
       { ...common, hasSession: false, propose: once },
       { ...common, hasSession: true, propose: safely },
@@ -110,7 +110,7 @@ export class Writers {
   async #read(process: number, client: ShardClient, key: string): Promise<void> {
     const callMs = performance.now();
     const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
-    const bytes = await client.read(Number.parseInt(key, 10), query, PATIENT);
+    const bytes = await client.read(Number.parseInt(key, 10), query, LONG_TIMEOUT);
     const { found, bytes: value } = decodeKvAnswer(bytes ?? new Uint8Array(1));
     const output = { op: "get", value: found ? Buffer.from(value).toString() : null } as const;
     this.history.push({ process, key, input: { op: "get" }, output, callMs, returnMs: performance.now() });

@@ -72,7 +72,7 @@ test("a keyspace with automatic shards gets one for each new host, and none for 
   })();
   const grow = async (): Promise<void> => {
     await cluster.startHosts(2);
-    await limit.until("each host leads one shard, and the masters rest", async () => {
+    await limit.until("each host leads one shard, and the masters are idle", async () => {
       const keyspace = await control.keyspace("main");
       const led = await Promise.all(keyspace.shards.map(({ shardId }) => control.shard(shardId)));
       assert.equal(
@@ -91,8 +91,8 @@ test("a keyspace with automatic shards gets one for each new host, and none for 
   const events = await limit.until("the events", () => control.events());
   assert.equal(events.filter(({ kind }) => kind === "shard.split").length, 2);
   assert.ok(events.some(({ text }) => /split: .*there are 3 hosts for 2 shards/.test(text)));
-  const look = await (await fetch(`http://${cluster.masters[0]?.httpAddress}/api/keyspaces`)).text();
-  assert.match(look, /"isAuto":true,"growth":""/);
+  const body = await (await fetch(`http://${cluster.masters[0]?.httpAddress}/api/keyspaces`)).text();
+  assert.match(body, /"isAuto":true,"growth":""/);
   const metrics = await (await fetch(`http://${cluster.masters[0]?.httpAddress}/metrics`)).text();
   assert.match(metrics, /^drumline_master_shards_retired 2$/m);
   assert.match(metrics, /^drumline_master_split_open_seconds 0$/m);

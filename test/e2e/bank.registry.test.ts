@@ -24,7 +24,7 @@ const HOSTS = [0, 1, 2];
 const OTHER_NODE = 1;
 const AHEAD = 2;
 const ACCOUNTS = 100;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 async function open(t: TestContext) {
   const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.mjs")).href);
@@ -68,8 +68,8 @@ async function open(t: TestContext) {
   const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
   cleanup.add(() => masters.close());
   await limit.until("the keyspace is accepted", () => masters.createKeyspace("main", { app: "bank", shards: 2 }));
-  const { shards } = await masters.waitForKeyspace("main", PATIENT);
-  const drumline = await connect(addresses, PATIENT);
+  const { shards } = await masters.waitForKeyspace("main", LONG_TIMEOUT);
+  const drumline = await connect(addresses, LONG_TIMEOUT);
   cleanup.add(() => drumline.close());
   const lead = async (i: number): Promise<void> => {
     const move = (shardId: number) => masters.moveLeader(shardId, links.address(i)).then(() => true);
@@ -109,7 +109,8 @@ function startLoad(drumline: ObjectClient) {
 test("each transfer applies once, with two versions of Node and of the objects, and a wrong clock", async (t) => {
   const { limit, cluster, links, hosts, start, lead, drumline, addresses } = await open(t);
   const { expected, answers, stop } = startLoad(drumline);
-  const goOn = (count = answers.length + 60) => limit.until("transfers go on", () => answers.length > count);
+  const awaitProgress = (count = answers.length + 60) =>
+    limit.until("transfers continue", () => answers.length > count);
   const account = (key: number) => drumline.object<typeof Account>("account", `${key}`);
   const lock = (key: string) => drumline.object<typeof Lock>("lock", key);
   await lock("long").acquire(30 * 60_000);
@@ -126,18 +127,18 @@ test("each transfer applies once, with two versions of Node and of the objects, 
         [other, i],
       ] as const)
         links.cut(from, to);
-    await goOn();
+    await awaitProgress();
     links.heal(i === 0);
     await lead(i);
     await hosts[i]?.kill();
-    await goOn();
+    await awaitProgress();
     await start(i, 1);
   }
   const install = async (i: number, version: number): Promise<void> => {
     await hosts[i]?.stop();
     await start(i, version);
     await lead(i);
-    await goOn();
+    await awaitProgress();
   };
   for (const version of [2, 1]) for (const i of [0, 1]) await install(i, version);
   assert.ok(
@@ -150,13 +151,13 @@ test("each transfer applies once, with two versions of Node and of the objects, 
   assert.equal(new Set(answers.map(({ node }) => node)).size, 2);
   assert.ok(await lock("long").isHeld(), "the clock that is ahead ended no lease");
 
-  const impatient = await connect(addresses, PATIENT);
-  const looping = impatient.object<typeof Account>("account", "0").loop();
+  const loopClient = await connect(addresses, LONG_TIMEOUT);
+  const looping = loopClient.object<typeof Account>("account", "0").loop();
   const ended = await Promise.race([
     looping.then(() => assert.fail("the loop has returned")),
     ...hosts.map((host) => host.exited.then(() => host)),
   ]);
-  impatient.close();
+  loopClient.close();
   assert.match(readFileSync(ended.logPath, "utf8"), /account\.loop has not returned/);
   // Restarts all hosts, because the call that never returns may have reached a second one.
   await Promise.all(HOSTS.map((i) => hosts[i]?.kill().then(() => start(i, 2))));

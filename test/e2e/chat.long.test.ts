@@ -162,13 +162,13 @@ test("two browsers see every message once and in order, despite kills and unauth
   const socketUrl = `wss://127.0.0.1:${port}/objects`;
   const cookie = `session=${(await bob.context().cookies())[0]?.value}`;
   const rawPage = (): RawPage => new RawPage(t, socketUrl, cookie, { ca: readFileSync(ca.caFile) });
-  const [flooding, deaf] = [rawPage(), rawPage()];
+  const [flooding, notReading] = [rawPage(), rawPage()];
   flooding.socket.once("open", () => {
     for (let id = 1; id <= 20_000; id++) flooding.send({ kind: "stop", id });
   });
-  deaf.socket.once("open", () => {
-    deaf.send({ kind: "follow", id: 1, type: "room", key: "lobby", name: "messages", born: 0, after: 0 });
-    deaf.socket.pause();
+  notReading.socket.once("open", () => {
+    notReading.send({ kind: "follow", id: 1, type: "room", key: "lobby", name: "messages", born: 0, after: 0 });
+    notReading.socket.pause();
   });
 
   const refused = [

@@ -14,7 +14,7 @@ import { tempDir } from "../kit/temp.js";
 import { eventually } from "../kit/wait.js";
 import { Room } from "./kit-rooms-app.js";
 
-const PATIENT = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 const COLD = "a value that nobody reads";
 const THINK_MS = 30;
 
@@ -28,7 +28,7 @@ async function openKv(t: TestContext, cluster: LocalCluster): Promise<Data> {
   const [shardId = 0] = await eventually("a shard", () =>
     cluster.control.createShards(1, { key: "a", app: "kv-disk" }),
   );
-  await cluster.control.waitForShards([shardId], PATIENT);
+  await cluster.control.waitForShards([shardId], LONG_TIMEOUT);
   const client = new ShardClient(async () => cluster.hosts.map(({ apiAddress }) => apiAddress));
   t.after(() => client.close());
   const kv = new KvClient(client, shardId);
@@ -41,7 +41,7 @@ async function openKv(t: TestContext, cluster: LocalCluster): Promise<Data> {
 async function openObjects(t: TestContext, cluster: LocalCluster): Promise<Data> {
   const flags = ["--app", "kit-rooms-app", "--storage", "disk", "--shards", "1"];
   await eventually("a keyspace", () => cluster.run(["keyspace", "create", "main", ...flags]));
-  await cluster.control.waitForKeyspace("main", PATIENT);
+  await cluster.control.waitForKeyspace("main", LONG_TIMEOUT);
   const client = await eventually("a client", () => connect(cluster.hosts.map(({ apiAddress }) => apiAddress)));
   t.after(() => client.close());
   const room = (key: string) => client.object<typeof Room>("room", key);
@@ -100,14 +100,14 @@ for (const [name, hosts, open] of [
     assert.ok(flipBitIn(file, COLD) > 0);
 
     let calls = 0;
-    for (const endMs = Date.now() + PATIENT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
+    for (const endMs = Date.now() + LONG_TIMEOUT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
       assert.ok(Date.now() < endMs, "the replica is replaced in time");
       await data.write(`key ${++calls}`, "warm");
       await data.check(`key ${calls}`, "warm");
     }
     await data.check("cold", COLD);
     assert.match(await cluster.run(["events"]), /shard\.damaged.*checksum/);
-    const { equal, findings } = await cluster.control.scrub(PATIENT);
+    const { equal, findings } = await cluster.control.scrub(LONG_TIMEOUT);
     assert.deepEqual([equal, findings], [1, []]);
     t.diagnostic(`${2 * calls} calls`);
   });
@@ -118,7 +118,7 @@ for (const [name, hosts, open] of [
     // A read of a mapped page beyond the end of its file raises SIGBUS.
     truncateSync(file, 2 * 4_096);
     let starts = 0;
-    for (const endMs = Date.now() + PATIENT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
+    for (const endMs = Date.now() + LONG_TIMEOUT.timeoutMs; !(await isHealed()); await pause(THINK_MS)) {
       assert.ok(Date.now() < endMs, "the replica is replaced in time");
       if (leader.process.running) continue;
       assert.ok(++starts <= 2, "no crash loop");

@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { type ChangeBatch, connect, type ObjectClient } from "../../nodehost/objects.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
-import { patiently } from "../faults/processes/objects/deployment.js";
+import { pollUntil } from "../faults/processes/objects/deployment.js";
 import { Mirror } from "../kit/mirror.js";
 import { Shelf, shelfRecord } from "../kit/shelves.js";
 import { tempDir } from "../kit/temp.js";
@@ -80,7 +80,7 @@ for (const storage of ["memory", "disk"]) {
     await cluster.startMasters(1);
     await cluster.startHosts(4);
     const run = (words: string) => cluster.run(words.split(" "));
-    await patiently("a keyspace", () =>
+    await pollUntil("a keyspace", () =>
       run(`keyspace create main --app shelves --shards 2 --storage ${storage} --change-log`),
     );
     const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
@@ -90,7 +90,7 @@ for (const storage of ["memory", "disk"]) {
     const reader = new Reader(t, addresses);
     const check = async (what: string, trouble: () => Promise<unknown>): Promise<void> => {
       const writes = await underWrites(drumline, what.length, trouble);
-      await patiently(`the mirror after ${what}`, () => reader.mirror.checkEquals(drumline.export()).then(() => true));
+      await pollUntil(`the mirror after ${what}`, () => reader.mirror.checkEquals(drumline.export()).then(() => true));
       t.diagnostic(`${what}: ${writes} writes, ${reader.cursors.length} batches so far`);
     };
 
@@ -101,7 +101,7 @@ for (const storage of ["memory", "disk"]) {
       const [shard] = await cluster.control.shards();
       const lost = shard?.replicas.find(({ replicaId }) => replicaId === shard.leaderReplicaId)?.hostId ?? "";
       await (cluster.host(lost) ?? assert.fail("the shard has no leader")).process.kill();
-      await patiently("the repair", async () => {
+      await pollUntil("the repair", async () => {
         const shards = await cluster.control.shards();
         return shards.every(
           ({ state, replicas }) => state === "healthy" && replicas.every(({ hostId }) => hostId !== lost),

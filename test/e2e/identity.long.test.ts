@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { type TestContext, test } from "node:test";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 /** Longer than a test may take. */
@@ -63,7 +63,7 @@ async function awaitReplaced(loaded: LoadedCluster, lost: ReadonlyMap<number, nu
     }
     return true;
   });
-  await awaitStrength(loaded.shardIds, loaded);
+  await awaitFullReplication(loaded.shardIds, loaded);
   await awaitWrites(loaded.load, loaded.limit, 20);
 }
 
@@ -76,7 +76,7 @@ test("lost, outdated and copied directories of hosts under masters", async (t) =
   for (const copy of copies) await cp(victim.dataDir, copy, { recursive: true });
   await cluster.restartHost(victim);
   loaded.followHosts();
-  await awaitStrength(loaded.shardIds, loaded);
+  await awaitFullReplication(loaded.shardIds, loaded);
   await awaitWrites(load, limit, 30);
   const lost = await replicasOn(loaded, victim);
 

@@ -103,7 +103,7 @@ test("one command runs, watches and stops all hosts of a machine", async (t) => 
     return row?.pid === second.pid ? undefined : row;
   });
   assert.equal(again.hostId, second.hostId);
-  assert.equal(both.of(1)?.pid, first.pid, "the first one went on");
+  assert.equal(both.of(1)?.pid, first.pid, "the first one kept running");
   assert.match(readFileSync(both.process.logPath, "utf8"), /"instance":2,.*connected to the message bus/);
   assert.equal(await both.process.stop(60_000), true, "one signal stops all in order");
   assertGone(both.pids);
@@ -112,7 +112,7 @@ test("one command runs, watches and stops all hosts of a machine", async (t) => 
   hurried.process.signal("SIGINT");
   hurried.process.signal("SIGTERM");
   const { code } = await hurried.process.exited;
-  assert.ok(code === 130 || code === 143, `the second signal ends it at once, exit code ${code}`);
+  assert.ok(code === 130 || code === 143, `the second signal ends it immediately, exit code ${code}`);
   await limit.until("no host is left", () => {
     assertGone(hurried.pids);
     return true;

@@ -15,7 +15,7 @@ import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { kvAppend, readText } from "../kit/kv-keyspace.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const CALLERS_PER_SHARD = 64;
 const SESSION_TIMEOUT_MS = 1_000;
 
@@ -106,15 +106,15 @@ async function startKeyspace(t: TestContext, app: string, program: string) {
   await limit.until("the keyspace is created", () =>
     cluster.control.createKeyspace("tasks", { app, shards: 2, timeoutMs: CREATE_SHARDS_TIMEOUT_MS }),
   );
-  await cluster.control.waitForKeyspace("tasks", PATIENT);
+  await cluster.control.waitForKeyspace("tasks", LONG_TIMEOUT);
   const registry = await ShardRegistry.open(
     cluster.hosts.map(({ apiAddress }) => apiAddress),
     {},
-    PATIENT,
+    LONG_TIMEOUT,
   );
   const client = new ShardClient(registry);
   t.after(() => [client, registry].map((open) => open.close()));
-  return { limit, cluster, registry, client, tasks: await client.keyspace("tasks", PATIENT) };
+  return { limit, cluster, registry, client, tasks: await client.keyspace("tasks", LONG_TIMEOUT) };
 }
 
 async function survivesFaults(t: TestContext, app: string, program: string): Promise<void> {
@@ -171,16 +171,16 @@ test("100 clients with 64 callers each stay within the session limit, and releas
   await eventually("the keyspace is created", () =>
     d.call(MASTER_SERVICE.createKeyspace, { name: "tasks", app: "kv", voters: 1, shards: 1 }),
   );
-  const registry = await ShardRegistry.open([host.apiAddress], {}, PATIENT);
+  const registry = await ShardRegistry.open([host.apiAddress], {}, LONG_TIMEOUT);
   const clients = Array.from({ length: 100 }, () => new ShardClient(registry));
   t.after(() => [...clients, registry].map((open) => open.close()));
-  const keyspaces = await Promise.all(clients.map((client) => client.keyspace("tasks", PATIENT)));
+  const keyspaces = await Promise.all(clients.map((client) => client.keyspace("tasks", LONG_TIMEOUT)));
   const [tasks = assert.fail()] = keyspaces;
   const sessions = (): number => Reflect.get(host, "calls").running(tasks.shardOf("")).rsm.sessionAges.size;
 
   const callers = Array.from({ length: CALLERS_PER_SHARD });
   for (const keyspace of keyspaces)
-    await Promise.all(callers.map(() => keyspace.propose("all", kvAppend("all", "."), PATIENT)));
+    await Promise.all(callers.map(() => keyspace.propose("all", kvAppend("all", "."), LONG_TIMEOUT)));
   assert.equal((await readText(tasks, "all")).length, clients.length * CALLERS_PER_SHARD);
   assert.equal(sessions(), 3_200);
   assert.ok(sessions() < LIMITS.sessionsPerShardMax);

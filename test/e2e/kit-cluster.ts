@@ -7,7 +7,7 @@ import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
-import { awaitStrength, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
+import { awaitFullReplication, type Checked, MAIN, tempDir } from "../kit/end-to-end.js";
 
 export interface ClusterPlan {
   readonly limit: Deadline;
@@ -111,7 +111,7 @@ export class LoadedCluster implements Checked {
     });
     const request = { key: "e2e", app, voters: VOTERS, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
     this.shardIds = await this.limit.until("the shards are created", () => control.createShards(count, request));
-    await awaitStrength(this.shardIds, this);
+    await awaitFullReplication(this.shardIds, this);
   }
 
   async #close(): Promise<void> {

@@ -24,7 +24,7 @@ export const Log = defineObject("log", {
   queries: { size: ({ collections }) => collections.rows.size },
 });
 `;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 export const SHARDS = 4;
 /** The rows of one step. */
 export const STEP_ROWS = 200;
@@ -84,7 +84,7 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
     /** A new client. It returns the log with a number. */
     async logs(): Promise<(number: number) => Log> {
       if (app === "kv") return await kvLogs(t, seeds());
-      const client = await connect(seeds(), PATIENT);
+      const client = await connect(seeds(), LONG_TIMEOUT);
       t.after(() => client.close());
       return (number) => client.object("log", `log-${number}`) as unknown as Log;
     },
@@ -94,7 +94,7 @@ export async function openHeaps(t: TestContext, heapsMib: readonly number[], app
 async function reportOf(apiAddress: string) {
   const client = new HostClient(apiAddress);
   try {
-    return await client.info(PATIENT);
+    return await client.info(LONG_TIMEOUT);
   } finally {
     client.close();
   }
@@ -112,9 +112,9 @@ async function kvLogs(t: TestContext, seeds: readonly string[]): Promise<(number
     const kv = new KvClient(shards, 1 + (number % SHARDS));
     const key = `log-${number}`;
     return {
-      add: (count) => kv.put(key, "x".repeat(1000 * count), PATIENT),
-      clear: async () => void (await kv.delete(key, PATIENT)),
-      size: async () => ((await kv.get(key, PATIENT))?.length ?? 0) / 1000,
+      add: (count) => kv.put(key, "x".repeat(1000 * count), LONG_TIMEOUT),
+      clear: async () => void (await kv.delete(key, LONG_TIMEOUT)),
+      size: async () => ((await kv.get(key, LONG_TIMEOUT))?.length ?? 0) / 1000,
     };
   };
 }

@@ -24,7 +24,7 @@ import { make } from "./kit-limits-app.js";
 
 const APP = "kit-limits-app";
 const HOSTS = 3;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 /** Each shard of `main` is on all hosts. Each shard of the others is on one host, so that it can be taken away. */
 const KEYSPACES = {
   main: { shards: HOSTS, voters: 3 },
@@ -88,15 +88,15 @@ export class LimitsDeployment {
     try {
       await eventually("all hosts are known", async () => (await masters.hosts()).length === HOSTS, HANG_MS);
       for (const keyspace of keyspaces) {
-        const wanted = { app: APP, ...KEYSPACES[keyspace], ...PATIENT };
+        const wanted = { app: APP, ...KEYSPACES[keyspace], ...LONG_TIMEOUT };
         await eventually("the keyspace is accepted", () => masters.createKeyspace(keyspace, wanted), HANG_MS);
-        await masters.waitForKeyspace(keyspace, PATIENT);
-        this.#clients.set(keyspace, await connect(addresses, { keyspace, ...PATIENT }));
+        await masters.waitForKeyspace(keyspace, LONG_TIMEOUT);
+        this.#clients.set(keyspace, await connect(addresses, { keyspace, ...LONG_TIMEOUT }));
       }
     } finally {
       masters.close();
     }
-    this.#registry = await ShardRegistry.open(addresses, {}, PATIENT);
+    this.#registry = await ShardRegistry.open(addresses, {}, LONG_TIMEOUT);
   }
 
   async stop(): Promise<void> {
@@ -124,7 +124,7 @@ export class LimitsDeployment {
   async status(keyspace: Keyspace, key: string): Promise<ObjectShardStatus> {
     const call = operationCall(this.shardIdOf(keyspace, key), "status", undefined);
     this.#shards ??= new ShardClient(this.#registry ?? assert.fail("not started"));
-    return decodeValue((await this.#shards.callObject(call, PATIENT)).value) as ObjectShardStatus;
+    return decodeValue((await this.#shards.callObject(call, LONG_TIMEOUT)).value) as ObjectShardStatus;
   }
 
   /** A key that begins with `prefix`, in another shard than `key`, and in `single` also on another host. */

@@ -5,7 +5,7 @@ import { connect, encodeValue, type ObjectClient } from "../../nodehost/objects.
 import { LIMITS } from "../../shared/limits.js";
 import { all } from "../kit/data-model.js";
 import { eventually } from "../kit/wait.js";
-import { PATIENT, type Rooms } from "./kit-rooms.js";
+import { LONG_TIMEOUT, type Rooms } from "./kit-rooms.js";
 import { Edge, sized } from "./kit-rooms-app.js";
 
 const ROW = LIMITS.objectRowBytesMax;
@@ -26,7 +26,7 @@ interface Way {
 export async function checkLimits(rooms: Rooms, keyspace: string): Promise<void> {
   const { liveHosts } = rooms.cluster;
   const addresses = liveHosts.map(({ apiAddress }) => apiAddress);
-  const client = await eventually("a client", () => connect(addresses, { ...PATIENT, keyspace }));
+  const client = await eventually("a client", () => connect(addresses, { ...LONG_TIMEOUT, keyspace }));
   try {
     const log = await readFile((liveHosts[0] ?? assert.fail()).process.logPath, "utf8");
     const url = `http://${[...log.matchAll(/"objectsAddress":"(.+?)"/g)].at(-1)?.[1]}/${keyspace}/edge`;

@@ -11,7 +11,7 @@ import { tempDir } from "../kit/temp.js";
 import { eventually } from "../kit/wait.js";
 import { Room } from "./kit-rooms-app.js";
 
-export const PATIENT = { timeoutMs: 280_000 };
+export const LONG_TIMEOUT = { timeoutMs: 280_000 };
 /** A call that two killed hosts had is sent to no third one, and fails after this time. */
 const CALL_MS = 10_000;
 const KEYS = ["a", "b", "c", "d", "e", "f"];
@@ -26,7 +26,7 @@ export class Rooms {
   readonly #said = new Map(KEYS.map((key) => [key, 0]));
   readonly #seen = new Map(KEYS.map((key) => [key, 0]));
   #client: ObjectClient | undefined;
-  #impatient: ObjectClient | undefined;
+  #shortTimeoutClient: ObjectClient | undefined;
   #writers: Promise<unknown> = Promise.resolve();
   #failed: Promise<unknown> = Promise.resolve();
   #isStopped = false;
@@ -61,13 +61,13 @@ export class Rooms {
     await eventually("level 3", async () => (await cluster.control.status()).featureLevel >= 3);
     await this.create("main", "disk", SHARDS);
     const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
-    const client = await connect(addresses, { ...PATIENT, keyspace: "main" });
+    const client = await connect(addresses, { ...LONG_TIMEOUT, keyspace: "main" });
     this.#client = client;
-    const impatient = await eventually("a second client", () => connect(addresses, { timeoutMs: CALL_MS }));
-    this.#impatient = impatient;
+    const shortTimeoutClient = await eventually("a second client", () => connect(addresses, { timeoutMs: CALL_MS }));
+    this.#shortTimeoutClient = shortTimeoutClient;
     const probe = client.object<typeof Room>("room", "");
     await eventually("the hosts know the level", () => probe.say(1, ""));
-    this.#writers = Promise.all(KEYS.map((key) => this.#write(impatient, key)));
+    this.#writers = Promise.all(KEYS.map((key) => this.#write(shortTimeoutClient, key)));
     this.#failed = Promise.all([this.#writers, ...KEYS.map((key) => this.#follow(client, key))]);
     this.#failed.catch(() => {}); // `progress` rejects with it
   }
@@ -82,7 +82,7 @@ export class Rooms {
     return eventually(
       "all shards are healthy",
       () => this.cluster.control.waitForKeyspace(keyspace),
-      PATIENT.timeoutMs,
+      LONG_TIMEOUT.timeoutMs,
     );
   }
 
@@ -133,7 +133,7 @@ export class Rooms {
       assert.deepEqual([state, collections?.["lines"]?.last], [{ said }, said]);
     }
     await this.healthy();
-    const { equal, findings } = await this.cluster.control.scrub(PATIENT);
+    const { equal, findings } = await this.cluster.control.scrub(LONG_TIMEOUT);
     assert.deepEqual([equal, findings], [SHARDS, []]);
   }
 
@@ -141,19 +141,19 @@ export class Rooms {
     this.#isClosed = true;
     this.#isStopped = true;
     this.#client?.close();
-    this.#impatient?.close();
+    this.#shortTimeoutClient?.close();
     await this.cluster.stop();
   }
 
   #until(what: string, isDone: () => boolean): Promise<unknown> {
-    return Promise.race([this.#failed, eventually(what, isDone, PATIENT.timeoutMs)]);
+    return Promise.race([this.#failed, eventually(what, isDone, LONG_TIMEOUT.timeoutMs)]);
   }
 
   async #write(client: ObjectClient, key: string): Promise<void> {
     const room = client.object<typeof Room>("room", key);
     for (let n = 1; !this.#isStopped; n++) {
       const say = () => (this.#isClosed ? n : room.say(n, "x".repeat(this.chars)));
-      assert.equal(await eventually(`line ${n} of ${key}`, say, PATIENT.timeoutMs), n);
+      assert.equal(await eventually(`line ${n} of ${key}`, say, LONG_TIMEOUT.timeoutMs), n);
       this.#said.set(key, n);
       await pause(THINK_MS);
     }

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient } from "../../shared/client/index.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { eventually } from "../kit/wait.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -36,7 +36,7 @@ test("shards of kv-disk survive the death of a host, and of all hosts at once", 
   await victim.process.kill();
   loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
-  await awaitStrength(loaded.shardIds, loaded);
+  await awaitFullReplication(loaded.shardIds, loaded);
 
   const hosts = cluster.liveHosts;
   await Promise.all(hosts.map((host) => host.process.kill()));

@@ -16,7 +16,7 @@ const CALLERS = 256;
 const VALUE_BYTES = 500_000;
 /** Twice the heap. */
 const WRITES_MAX = 4 * CALLERS;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 interface Store {
   put(key: string, value: string): Promise<unknown>;
@@ -36,7 +36,7 @@ async function objects(): Promise<Store> {
   const drumline = place.includes(":")
     ? await connect(place)
     : await open({ objects: [Box], data: place, storage: storage as ObjectStorage, shards: 4 });
-  const box = (key: string) => drumline.object(Box, key, PATIENT);
+  const box = (key: string) => drumline.object(Box, key, LONG_TIMEOUT);
   const small = drumline.object(Box, smallKey);
   return {
     put: (key, value) => box(key).put(value),
@@ -50,9 +50,9 @@ async function pairs(): Promise<Store> {
   const shards = new ShardClient(await ShardRegistry.open(place.split(",")));
   const kv = (key: string) => new KvClient(shards, 1 + Math.floor((4 * slotOf(key)) / SLOTS));
   return {
-    put: (key, value) => kv(key).put(key, value, PATIENT),
-    sizeOf: async (key) => (await kv(key).get(key, PATIENT))?.length ?? 0,
-    drop: (key) => kv(key).delete(key, PATIENT),
+    put: (key, value) => kv(key).put(key, value, LONG_TIMEOUT),
+    sizeOf: async (key) => (await kv(key).get(key, LONG_TIMEOUT))?.length ?? 0,
+    drop: (key) => kv(key).delete(key, LONG_TIMEOUT),
     small: () =>
       kv(smallKey)
         .put(smallKey, "small")
@@ -101,6 +101,6 @@ const again = () =>
     () => true,
     () => undefined,
   );
-await eventually("writes go on", again);
+await eventually("writes continue", again);
 const result = { stored: stored.length, lost, errors, smallCalls, smallErrors, slowestMs };
 process.stdout.write(`${JSON.stringify(result)}\n`, () => process.exit(0));

@@ -20,7 +20,7 @@ const RELEASE = "5b8cd093";
 const OBJECTS = 100_000;
 const CALLERS = 8;
 const SPARE_HEAP_MIB = 80;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 interface Account {
   deposit(amount: number): Promise<number>;
@@ -49,10 +49,10 @@ test("a rolling upgrade from 0.5 under load survives a split, and a repair while
     async () => (await control.hosts()).filter((h) => h.state === "up").length === 3,
   );
   await limit.until("the keyspace", () => control.createKeyspace("main", { app: "accounts", shards: 2 }));
-  await control.waitForKeyspace("main", PATIENT);
+  await control.waitForKeyspace("main", LONG_TIMEOUT);
   const client = await connect(
     hosts.map(({ apiAddress }) => apiAddress),
-    PATIENT,
+    LONG_TIMEOUT,
   );
   t.after(() => client.close());
   await client.import(
@@ -83,7 +83,7 @@ test("a rolling upgrade from 0.5 under load survives a split, and a repair while
   await cluster.restartMaster(masters[0] ?? assert.fail());
   for (const host of hosts.slice(0, 2)) await upgrade(host);
   const split = await limit.until("a split begins", () => control.splitShard(1, { allowPause: true }));
-  const { state, detail } = await control.waitForOperation(split.operationId, PATIENT);
+  const { state, detail } = await control.waitForOperation(split.operationId, LONG_TIMEOUT);
   assert.equal(state, "done", detail);
 
   Object.assign(options, old, { hostProcess: { env: { NODE_OPTIONS: `--max-old-space-size=${SPARE_HEAP_MIB}` } } });
@@ -97,7 +97,7 @@ test("a rolling upgrade from 0.5 under load survives a split, and a repair while
   await cluster.startHosts(1);
   await says(/ 0 degraded, 0 unavailable[\s\S]*operations 0 open/);
   const spareClient = new HostClient(spare.apiAddress);
-  const { load, clusterInfo } = await spareClient.info(PATIENT).finally(() => spareClient.close());
+  const { load, clusterInfo } = await spareClient.info(LONG_TIMEOUT).finally(() => spareClient.close());
   t.diagnostic(
     `the spare host has ${clusterInfo.length} replicas, and ${load.heapLiveBytes} of ${load.heapLimitBytes} bytes`,
   );

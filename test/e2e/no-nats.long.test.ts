@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../shared/env/real-env.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 const DOWN_AFTER_MS = 4_000;
@@ -42,7 +42,7 @@ test("writes, elections and restarts continue without broker and masters; no rep
   await awaitWrites(load, limit, 50);
   await cluster.restartHost(victim);
   loaded.followHosts();
-  await awaitStrength(loaded.shardIds, loaded);
+  await awaitFullReplication(loaded.shardIds, loaded);
   await awaitWrites(load, limit, 50);
 
   await cluster.startBroker();

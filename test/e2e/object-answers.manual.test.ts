@@ -21,7 +21,7 @@ const MIB = 1024 * KIB;
 /** With the 200 bytes that it counts more, this answer has 64 KiB, so that 16 of them are 1 MiB. */
 const ANSWER = encodeValue([{ chars: charsFor(64 * KIB - 200, (value) => value) }], "arguments");
 const PER_MIB = MIB / (64 * KIB);
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const DONE = "done";
 
 interface Sender {
@@ -60,10 +60,10 @@ test("stored answers refuse the largest users above 64 MiB, their callers above 
   const masters = new MasterClient([master.apiAddress], { tls });
   const hosts = addresses.map((address) => new HostClient(address, { tls }));
   clients.push(masters, ...hosts);
-  const wanted = { app: "kit-limits-app", shards: 1, voters: 3, ...PATIENT };
+  const wanted = { app: "kit-limits-app", shards: 1, voters: 3, ...LONG_TIMEOUT };
   await eventually("the keyspace is accepted", () => masters.createKeyspace("main", wanted), HANG_MS);
-  await masters.waitForKeyspace("main", PATIENT);
-  const registry = await ShardRegistry.open(addresses, { tls }, PATIENT);
+  await masters.waitForKeyspace("main", LONG_TIMEOUT);
+  const registry = await ShardRegistry.open(addresses, { tls }, LONG_TIMEOUT);
   clients.push(registry);
   const shardId = await eventually("the shard is known", () => [...registry.shards.keys()].find(Boolean), HANG_MS);
 
@@ -77,7 +77,7 @@ test("stored answers refuse the largest users above 64 MiB, their callers above 
     const call = { shardId, type: "box", key, name: "give", args: ANSWER, id, caller };
     const attempt = async (): Promise<string> => {
       try {
-        await hosts[asked % hosts.length]?.callObject(call, PATIENT);
+        await hosts[asked % hosts.length]?.callObject(call, LONG_TIMEOUT);
         return DONE;
       } catch (error) {
         if (isOpError(error) && error.code === "DL_ERR_SYSTEM_BUSY") return error.message;
@@ -124,5 +124,5 @@ test("stored answers refuse the largest users above 64 MiB, their callers above 
   for (const of of [keyed, unconfirmed]) assert.match(await give(of("new")), /have not confirmed enough answers/);
   assert.equal(await give(largeObject, 1), DONE, "a repeat");
   const query = { shardId, type: "box", key: "k", name: "counted", args: encodeValue([], "arguments") };
-  for (const host of hosts) await host.callObject(query, PATIENT);
+  for (const host of hosts) await host.callObject(query, LONG_TIMEOUT);
 });

@@ -17,7 +17,7 @@ import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { checkAlerts, promtool, skipWithoutPromtool } from "../kit/promtool.js";
 import { HANG_MS } from "../kit/wait.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const KEY = "<b>größe 17";
 /** After this many failures the next run is an hour away, so only `object retry` can cause it. */
 const FAILURES = 13;
@@ -77,11 +77,11 @@ test("a failing message is seen everywhere, and runs once after the fix", async 
   const limit = limitOf(t);
   const { master, deploy, drumline } = await start(t);
   const host = await deploy("order.customer.name");
-  const masters = new MasterClient([master.apiAddress], {}, PATIENT);
+  const masters = new MasterClient([master.apiAddress], {}, LONG_TIMEOUT);
   t.after(() => masters.close());
   await limit.until("a keyspace", () => masters.createKeyspace("main", { app: "shop", shards: 2, voters: 1 }));
-  await masters.waitForKeyspace("main", PATIENT);
-  const client = await connect(host.apiAddress, PATIENT);
+  await masters.waitForKeyspace("main", LONG_TIMEOUT);
+  const client = await connect(host.apiAddress, LONG_TIMEOUT);
   t.after(() => client.close());
   const failing = async (): Promise<number | undefined> => (await masters.detailed.status()).keyspaces[0]?.failing;
   const textAt = async (address: string, path: string): Promise<string> =>

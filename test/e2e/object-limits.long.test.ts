@@ -404,7 +404,7 @@ test("a host has up to 1,024 HTTP calls in progress", async () => {
   const calls: Promise<void>[] = [];
   let open = 0;
   let isRefused = false;
-  // Calls that reach their timeout make room, so keep one too many open until one is refused.
+  // Calls that reach their timeout free capacity, so keep one too many open until one is refused.
   await eventually(
     "a call is refused",
     () => {
@@ -435,7 +435,7 @@ test("64 MiB of messages wait for a shard that is unavailable; then commands can
   same(await postLargest(sender, sender, "count", 1), DONE, "a message to a shard that is there");
   await cluster.restartHost(away);
   await counts("late", count, "single");
-  await eventually("there is room again", async () => (await post(1)).error === undefined, HANG_MS);
+  await eventually("there is capacity again", async () => (await post(1)).error === undefined, HANG_MS);
 });
 
 test("an object is closed by more than 128 MiB of failed messages, until they are dropped", async () => {

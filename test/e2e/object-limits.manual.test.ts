@@ -15,7 +15,7 @@ const KIB = 1024;
 const MIB = 1024 * KIB;
 const LARGEST = { chars: charsFor(64 * KIB, (value) => [value]) };
 /** So many of the largest messages fit into one command. */
-const AT_ONCE = 7;
+const BATCH_SIZE = 7;
 
 const deployment = await LimitsDeployment.create();
 const { cluster } = deployment;
@@ -50,8 +50,8 @@ function keysOn(host: Member, count: number, suffix: string): string[] {
 const keyOn = (host: Member, suffix: string): string => keysOn(host, 1, suffix)[0] ?? "";
 
 async function repeat(count: number, send: (count: number) => Promise<Result>): Promise<void> {
-  for (let sent = 0; sent < count; sent += AT_ONCE) {
-    assert.deepEqual(await send(Math.min(AT_ONCE, count - sent)), { value: null }, `after ${sent} of ${count}`);
+  for (let sent = 0; sent < count; sent += BATCH_SIZE) {
+    assert.deepEqual(await send(Math.min(BATCH_SIZE, count - sent)), { value: null }, `after ${sent} of ${count}`);
   }
 }
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../kit/wait.js";
-import { PATIENT, Rooms } from "./kit-rooms.js";
+import { LONG_TIMEOUT, Rooms } from "./kit-rooms.js";
 import { checkLimits } from "./kit-rooms-limits.js";
 
 test("follow has no gap or repeat, find agrees with a scan, and the replicas are equal", async (t) => {
@@ -20,7 +20,7 @@ test("follow has no gap or repeat, find agrees with a scan, and the replicas are
   await victim.process.kill();
   await rooms.progress();
   const isReplaced = async () => (await rooms.replicas()).reduce((sum, count) => sum + count) === 9;
-  await eventually("the host is replaced", isReplaced, PATIENT.timeoutMs);
+  await eventually("the host is replaced", isReplaced, LONG_TIMEOUT.timeoutMs);
   await rooms.healthy();
   const hosts = cluster.liveHosts;
   await Promise.all(hosts.map((host) => host.process.kill()));
@@ -34,7 +34,7 @@ test("follow has no gap or repeat, find agrees with a scan, and the replicas are
       for (const keyspace of ["main", "memory"]) await checkLimits(rooms, keyspace);
       await rooms.healthy();
       await rooms.healthy("memory");
-      const { equal, findings } = await cluster.control.scrub(PATIENT);
+      const { equal, findings } = await cluster.control.scrub(LONG_TIMEOUT);
       assert.deepEqual([equal, findings], [4, []]);
     },
   );

@@ -101,7 +101,7 @@ test("objects defined in an empty directory keep every amount while their hosts 
   const clients = Promise.all(accounts.map((_, from) => move(from)));
   for (let kill = 0; kill < KILLS; kill++) {
     const before = transfers;
-    await limit.until("clients go on", () => transfers >= before + ACCOUNTS * TRANSFERS);
+    await limit.until("clients continue", () => transfers >= before + ACCOUNTS * TRANSFERS);
     process.kill(events.at(-1)?.pids[kill % 3] ?? 0, "SIGKILL");
     await limit.until("the host runs again", () => seen("restarted").length > kill);
   }

@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { votersIfFullyReplicated } from "../../deploy/cli/demo/demo-verify.js";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 /** Long enough to kill two hosts before the masters replace the first one. */
@@ -68,7 +68,7 @@ async function storedValue(loaded: LoadedCluster, host: Member, key: string): Pr
 }
 
 async function awaitRepaired(loaded: LoadedCluster, shardId: number, lineage: number): Promise<void> {
-  await awaitStrength([shardId], loaded);
+  await awaitFullReplication([shardId], loaded);
   await loaded.limit.until(`masters see shard ${shardId} healthy`, async () => {
     const row = (await loaded.cluster.control.shards()).find((shard) => shard.shardId === shardId);
     if (row?.state !== "healthy") throw new Error(`it is ${row?.state}: ${row?.reason}`);

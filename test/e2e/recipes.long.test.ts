@@ -62,7 +62,7 @@ class Project {
     return drumline;
   }
 
-  /** As in a terminal, the shell goes on after a command that fails. */
+  /** As in a terminal, the shell continues after a command that fails. */
   async type(commands: string): Promise<string> {
     const options = { cwd: this.dir, env: this.env, timeout: HANG_MS };
     return (await promisify(execFile)("sh", ["-c", `${NPX}\n${commands}`], options)).stdout;

@@ -28,7 +28,7 @@ const THINK_MS = 150;
 const TIMER_MS = 3_000;
 const POLL = { everyMs: 200 };
 /** Almost the longest time for which a call is repeated, so that no outcome is unknown. */
-const PATIENT = { timeoutMs: 280_000 };
+const LONG_TIMEOUT = { timeoutMs: 280_000 };
 /** Called all the time, and called only while version 2 does not run. */
 const [BUSY, CALM] = [accountsNamed("busy", 8), accountsNamed("calm", 6)];
 const KEYS = [...BUSY, ...CALM];
@@ -81,10 +81,10 @@ async function startHosts(t: TestContext, limit: Deadline, provider: string) {
   const isHealthy = async () => (await control.shards()).every(({ state }) => state === "healthy");
   await limit.until("the level has risen", async () => (await control.status()).featureLevel === FEATURE_LEVEL, POLL);
   await limit.until("a keyspace", () => control.createKeyspace("main", { app: "ledger", shards: 4 }), POLL);
-  await control.waitForKeyspace("main", PATIENT);
+  await control.waitForKeyspace("main", LONG_TIMEOUT);
   await limit.until("all shards are healthy", isHealthy, POLL);
   // Otherwise a slow start would move replicas, and the test would cost more the busier its machine is.
-  await control.pauseScheduler(PATIENT);
+  await control.pauseScheduler(LONG_TIMEOUT);
   const startsOf = async (hostId: string) =>
     (await control.hosts()).find((one) => one.hostId === hostId)?.incarnation ?? 0;
   return {
@@ -149,7 +149,7 @@ test("four hosts release version 2, roll back to 1 and release 3, and every amou
   const limit = limitOf(t);
   const orders = new Orders();
   const hosts = await startHosts(t, limit, await startProvider(t, orders));
-  const client = await connect(hosts.addresses, PATIENT);
+  const client = await connect(hosts.addresses, LONG_TIMEOUT);
   t.after(() => client.close());
   for (const key of KEYS) await account(client, key).open();
   for (const key of CALM) await orders.place(client, key, 0);
@@ -170,7 +170,7 @@ test("four hosts release version 2, roll back to 1 and release 3, and every amou
   const changed = new Loop(t, async () =>
     assert.ok(new Set(await versionsFound(client)).size <= 1, "a find mixes versions"),
   );
-  const goOn = () => Promise.all([busy.awaitRounds(limit, 2), unchanged.awaitRounds(limit, 2)]);
+  const awaitProgress = () => Promise.all([busy.awaitRounds(limit, 2), unchanged.awaitRounds(limit, 2)]);
   const awaitIndex = async (version: number, count: number): Promise<void> => {
     const found = await limit.until(`the index has version ${version}`, async () => {
       const versions = await versionsFound(client);
@@ -179,7 +179,7 @@ test("four hosts release version 2, roll back to 1 and release 3, and every amou
     assert.deepEqual(found, new Array(count).fill(version));
   };
 
-  await hosts.roll(2, goOn, 1);
+  await hosts.roll(2, awaitProgress, 1);
   await awaitIndex(2, KEYS.length);
   assert.deepEqual(await findAll(client, "added"), byRegion(KEYS));
   for (const key of BUSY) await orders.place(client, key, 0, "until 3");
@@ -189,7 +189,7 @@ test("four hosts release version 2, roll back to 1 and release 3, and every amou
   });
 
   mayRefuse = true;
-  await hosts.roll(1, goOn);
+  await hosts.roll(1, awaitProgress);
   await awaitIndex(1, CALM.length);
   for (const key of BUSY) await assert.rejects(orders.place(client, key, 0), /version 2 wrote account/);
   const refused = (await client.status()).reduce((sum, { newer }) => sum + (newer?.["account"] ?? 0), 0);
@@ -198,7 +198,7 @@ test("four hosts release version 2, roll back to 1 and release 3, and every amou
   await orders.checkBooks(client, CALM, limit);
   const calm = new Loop(t, (round) => orders.place(client, CALM[round % CALM.length] ?? "", TIMER_MS));
 
-  await hosts.roll(3, () => Promise.all([goOn(), calm.awaitRounds(limit, 2)]));
+  await hosts.roll(3, () => Promise.all([awaitProgress(), calm.awaitRounds(limit, 2)]));
   await awaitIndex(3, KEYS.length);
   await busy.awaitRounds(limit, 1);
   mayRefuse = false;

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
 test("a killed host is replaced", async (t) => {
@@ -21,7 +21,7 @@ test("a killed host is replaced", async (t) => {
   await victim.process.kill();
   loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
-  await awaitStrength(loaded.shardIds, loaded);
+  await awaitFullReplication(loaded.shardIds, loaded);
   const operations = await loaded.cluster.control.operations({ finished: true });
   assert.ok(operations.some(({ kind }) => kind === "replace"));
   for (const { shardId, replicaId } of before.clusterInfo) {

@@ -15,7 +15,7 @@ import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.
 import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
 import { Writers } from "../compat/writers.js";
-import { awaitStrength, limitOf, MAIN } from "../kit/end-to-end.js";
+import { awaitFullReplication, limitOf, MAIN } from "../kit/end-to-end.js";
 import { checkLinearizable } from "../kit/linearizability/checker.js";
 import { kvModel } from "../kit/linearizability/models.js";
 import { volume } from "../kit/volume.js";
@@ -41,7 +41,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const shardIds = await Promise.all([inMemory, onDisk]);
   const views = new HostInfoFetcher();
   t.after(() => views.close());
-  await awaitStrength(shardIds, { limit, views, voters: 3, addresses: () => hostAddresses });
+  await awaitFullReplication(shardIds, { limit, views, voters: 3, addresses: () => hostAddresses });
   await useHosts(HostClient, hostAddresses, shardIds);
 
   const writers = new Writers();
@@ -97,7 +97,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const level = async (): Promise<number> => JSON.parse(await deployment.run(today, "status --json")).featureLevel;
   assert.equal(await level(), from.featureLevel, "a master of the old build is left");
   // `useHosts` needs leaders that stay, and the masters balance them soon after the last restart of a host. The hold
-  // begins one step early, because it does not stop a transfer that is already ordered.
+  // begins one step early, because it does not stop a transfer that is already requested.
   for (const shardId of shardIds) await deployment.run(today, `shard hold ${shardId} --for 1h --reason test`);
   await replace("m3", today);
   await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL);
@@ -119,7 +119,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   assert.ok(equal, problems.join("; "));
   const unknown = writers.history.filter(({ output }) => output === undefined).length;
   t.diagnostic(`${writers.history.length} operations, ${unknown} unknown`);
-  // The way back closes only if the level has risen.
+  // Rollback becomes impossible only if the level has risen.
   if (from.featureLevel < FEATURE_LEVEL) await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
   else await deployment.replace("m1", old.main);
 }

@@ -25,14 +25,16 @@ test("with --session-timeout an unused session expires, and withSession opens an
   t.after(() => client.close());
   t.after(() => direct.close());
 
-  const patient = { timeoutMs: HANG_MS };
-  const renewing = await client.withSession(shardId, patient);
-  const session = await direct.openSession(shardId, patient);
+  const longTimeout = { timeoutMs: HANG_MS };
+  const renewing = await client.withSession(shardId, longTimeout);
+  const session = await direct.openSession(shardId, longTimeout);
   await limit.until("both sessions have expired", async () => {
     const metrics = await (await fetch(`http://${host.httpAddress}/metrics`)).text();
     return Number(/^drumline_sessions_expired_total\S* (\d+)$/m.exec(metrics)?.[1]) >= 2;
   });
   const command = encodeKvCommand({ op: "put", key: kvBytes("k"), value: kvBytes("v") });
-  await assert.rejects(direct.propose(shardId, command, { ...patient, session }), { code: "DL_ERR_SESSION_NOT_FOUND" });
-  assert.equal((await renewing.propose(command, patient)).value, 0);
+  await assert.rejects(direct.propose(shardId, command, { ...longTimeout, session }), {
+    code: "DL_ERR_SESSION_NOT_FOUND",
+  });
+  assert.equal((await renewing.propose(command, longTimeout)).value, 0);
 });

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { ShardClient } from "../../shared/client/index.js";
-import { awaitStrength, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
 
 const SHARD = 1;
@@ -22,7 +22,7 @@ test("clients with sessions append exactly once through the death of the leader 
   await hosts.startReplicas([SHARD], 100);
   const views = new HostInfoFetcher();
   t.after(() => views.close());
-  await awaitStrength([SHARD], { views, limit, voters: 3, addresses: () => hosts.addresses() });
+  await awaitFullReplication([SHARD], { views, limit, voters: 3, addresses: () => hosts.addresses() });
 
   const killLeader = async (): Promise<void> => {
     const infos = await views.infos(hosts.addresses());

@@ -27,12 +27,12 @@ const KEYS = Array.from({ length: 36 }, (_, i) => `account ${i}`).sort();
 /** Each has its own accounts. Every second one is of version 0.3. */
 const TELLERS = 4;
 const TELLER_PAUSE_MS = 120;
-const LOOK_MS = 50;
-const PATIENT = { timeoutMs: HANG_MS };
-const PATIENCE_MS = 240_000;
+const POLL_MS = 50;
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
+const MAX_WAIT_MS = 240_000;
 
 function until<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
-  return eventually(what, () => pause(LOOK_MS).then(probe), PATIENCE_MS);
+  return eventually(what, () => pause(POLL_MS).then(probe), MAX_WAIT_MS);
 }
 
 function account(client: ObjectClient, key: string) {
@@ -92,7 +92,7 @@ class Machines {
 
   async command(...args: readonly string[]): Promise<string> {
     const master = this.#alone === undefined ? this.#masters.join(",") : join(this.dir, "machine-1");
-    const { code, out, err } = await runCaptured("--master", master, "--timeout", `${PATIENCE_MS}ms`, ...args);
+    const { code, out, err } = await runCaptured("--master", master, "--timeout", `${MAX_WAIT_MS}ms`, ...args);
     assert.equal(code, 0, `${args.join(" ")}: ${out}${err}`);
     return out;
   }
@@ -154,7 +154,7 @@ class Bank {
     await Promise.all(KEYS.map((key) => this.#transfer(this.#clients[0], key)));
   }
 
-  /** Calls and listings go on during `work`. Resolves when all that they have begun is done. */
+  /** Calls and listings continue during `work`. Resolves when all that they have begun is done. */
   async during(work: () => Promise<unknown>): Promise<void> {
     this.#isOpen = true;
     const tellers = Array.from({ length: TELLERS }, (_, at) => this.#tell(at));
@@ -242,7 +242,7 @@ async function killDuringSplits(machines: Machines): Promise<void> {
         const { splitOperationId = 0 } = await admin.keyspace("main");
         return splitOperationId > after ? splitOperationId : undefined;
       },
-      PATIENCE_MS,
+      MAX_WAIT_MS,
     );
   const [hosts, { masters }] = [await admin.hosts(), await admin.detailed.status()];
   const { shards } = await admin.keyspace("main");
@@ -259,7 +259,7 @@ async function killDuringSplits(machines: Machines): Promise<void> {
 async function story(t: TestContext, machines: Machines): Promise<void> {
   const { admin } = machines;
   const connected = async (open: typeof connect, keyspace = "main"): Promise<ObjectClient> => {
-    const client = await open(machines.api, { keyspace, ...PATIENT });
+    const client = await open(machines.api, { keyspace, ...LONG_TIMEOUT });
     t.after(() => client.close());
     return client;
   };
@@ -334,7 +334,7 @@ async function story(t: TestContext, machines: Machines): Promise<void> {
     );
   }
   await until("scrub has compared all shards", async () => {
-    const { equal, total, findings } = await admin.scrub(PATIENT);
+    const { equal, total, findings } = await admin.scrub(LONG_TIMEOUT);
     const different = findings.filter(({ verdict }) => verdict !== "unchecked");
     return different.length > 0 || equal === total ? different : undefined;
   }).then((different) => assert.deepEqual(different, []));

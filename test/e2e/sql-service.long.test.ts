@@ -21,7 +21,7 @@ import { HANG_MS } from "../kit/wait.js";
 const skip = hasSqlite ? false : NEEDS_NODE;
 const APP = fileURLToPath(new URL("../../examples/sql/app.js", import.meta.url));
 const GUIDE = "docs/shards/sharded-service.md";
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const QUEUES = Array.from({ length: 32 }, (_, at) => `queue-${at}`);
 
 /** Starts a deployment with a CA of its own. */
@@ -53,7 +53,7 @@ async function startSecured(t: TestContext, hostCount: number) {
   const countUp = async (): Promise<number> => (await masters.hosts()).filter(({ state }) => state === "up").length;
   await limit.until("all hosts are up", async () => (await countUp()) === hostCount, TYPED);
   const addresses = hosts.map(({ apiAddress }) => apiAddress);
-  const registry = await ShardRegistry.open(addresses, tlsOf("client"), PATIENT);
+  const registry = await ShardRegistry.open(addresses, tlsOf("client"), LONG_TIMEOUT);
   const client = new ShardClient(registry);
   t.after(() => [client, registry].map((open) => open.close()));
   const admin = (words: string): Promise<void> => run(`${words} --tls-dir certs/admin`);
@@ -72,9 +72,9 @@ async function drain(queues: Queues, queue: string): Promise<string[]> {
 test("with certificates it survives a kill under load, and its backup restores elsewhere", { skip }, async (t) => {
   const { limit, directory, terminals, hosts, masters, registry, client, admin } = await startSecured(t, 4);
   await admin("keyspace create tasks --app tasks --shards 4");
-  const keyspace = await client.keyspace("tasks", PATIENT);
-  const queues = new Queues(keyspace, PATIENT);
-  await masters.waitForKeyspace("tasks", PATIENT);
+  const keyspace = await client.keyspace("tasks", LONG_TIMEOUT);
+  const queues = new Queues(keyspace, LONG_TIMEOUT);
+  await masters.waitForKeyspace("tasks", LONG_TIMEOUT);
 
   const pushed = new Map<string, string[]>(QUEUES.map((queue) => [queue, []]));
   const load = { count: 0, until: Number.POSITIVE_INFINITY };
@@ -118,9 +118,9 @@ test("with certificates it survives a kill under load, and its backup restores e
   const second = await startSecured(t, 1);
   await second.admin("shard create --app kv --voters 1");
   await second.admin(`restore --from ${join(directory, "backup")} --everything --voters 1 --yes`);
-  const restored = await second.client.keyspace("tasks", PATIENT);
+  const restored = await second.client.keyspace("tasks", LONG_TIMEOUT);
   assert.notDeepEqual(restored.shardIds, keyspace.shardIds);
-  const drained = await Promise.all(QUEUES.map((queue) => drain(new Queues(restored, PATIENT), queue)));
+  const drained = await Promise.all(QUEUES.map((queue) => drain(new Queues(restored, LONG_TIMEOUT), queue)));
   assert.deepEqual(drained, [...pushed.values()]);
 });
 

@@ -36,25 +36,25 @@ function kvThatHangs(hangs: () => boolean): App {
 test("a hanging leader is named, its clients are served, and it is replaced", {
   skip: skipWithoutChromium(),
 }, async (t) => {
-  let sick: number | undefined;
-  const d = await Deployment.open(t, 4, (i) => kvThatHangs(() => i === sick));
+  let stalledHost: number | undefined;
+  const d = await Deployment.open(t, 4, (i) => kvThatHangs(() => i === stalledHost));
   const admin = new MasterClient(d.members.map(({ apiAddress }) => apiAddress));
   t.after(() => admin.close());
   await admin.createShard({ app: "kv", voters: 3 });
   await d.allHealthy();
-  // The replica stays until it has been looked at.
+  // The replica stays until it has been inspected.
   await admin.pauseScheduler();
   const hostId = await eventually(
     "a leader",
     async () => (await admin.shard(1)).replicas.find((r) => r.isLeader)?.hostId,
   );
-  sick = [...d.hosts].find(([, host]) => host.hostId === hostId)?.[0];
+  stalledHost = [...d.hosts].find(([, host]) => host.hostId === hostId)?.[0];
   await assert.rejects(d.put(1, "first", "1"), { outcome: "unknown" });
   await d.put(1, "second", "2");
   assert.deepEqual([await d.get(1, "first"), await d.get(1, "second")], ["1", "2"]);
 
   await eventually("the masters know", async () => (await admin.detailed.status()).stalledReplicas?.length === 1);
-  const named = new RegExp(`shard\\s1: replica \\d+ on host-${sick} is stalled at entr`);
+  const named = new RegExp(`shard\\s1: replica \\d+ on host-${stalledHost} is stalled at entr`);
   const output = new Printed(false);
   await showStatus(output, admin);
   assert.match(output.lines.join("\n"), new RegExp(`shard 1: replica \\d+ on ${hostId} is stalled at entr`));

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
-import { awaitStrength, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
+import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
 
 const SHARDS = [1, 2];
@@ -24,7 +24,7 @@ test("a killed host returns, catches up by snapshot, and no acknowledged write i
     views.close();
   });
   const checked = { load, views, limit, voters: 3, addresses: () => hosts.addresses() };
-  await awaitStrength(SHARDS, checked);
+  await awaitFullReplication(SHARDS, checked);
   load.setHosts(hosts.addresses());
   load.start(SHARDS);
   await awaitWrites(load, limit, 50);

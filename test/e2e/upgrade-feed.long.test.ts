@@ -9,7 +9,7 @@ import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { connect } from "../../nodehost/objects.js";
 import { exportUrl } from "../compat/build.js";
 import { oldBuild } from "../compat/old-build.js";
-import { patiently } from "../faults/processes/objects/deployment.js";
+import { pollUntil } from "../faults/processes/objects/deployment.js";
 import { runCaptured } from "../kit/backups.js";
 import { MAIN } from "../kit/end-to-end.js";
 import { Mirror } from "../kit/mirror.js";
@@ -34,8 +34,8 @@ async function clusterOf06(directory: string, onCreated: (cluster: LocalCluster)
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(3);
-  await patiently("level 5", async () => (await cluster.control.status()).featureLevel === 5);
-  await patiently("a keyspace", () => cluster.control.createKeyspace("main", { app: "shelves", shards: 2 }));
+  await pollUntil("level 5", async () => (await cluster.control.status()).featureLevel === 5);
+  await pollUntil("a keyspace", () => cluster.control.createKeyspace("main", { app: "shelves", shards: 2 }));
   await cluster.control.waitForKeyspace("main", { timeoutMs: HANG_MS });
   // The cluster reads its options at each start of a process.
   Object.assign(options, { program: MAIN, hostFlags: () => ["--app-module", SHELVES] });
@@ -63,16 +63,16 @@ test("the change log is refused until the last process of 0.6 is upgraded, and t
     assert.match(refused.err, REASON);
     await member.process.stop();
     await (member === master ? cluster.restartMaster(member) : cluster.restartHost(member));
-    await patiently("health", async () => (await cluster.control.shards()).every(({ state }) => state === "healthy"));
+    await pollUntil("health", async () => (await cluster.control.shards()).every(({ state }) => state === "healthy"));
   }
-  await patiently("the log is on", async () => (await turnOn()).code === 0);
+  await pollUntil("the log is on", async () => (await turnOn()).code === 0);
 
   const mirror = new Mirror();
   const cursors = await mirror.catchUp(drumline.changes());
   lastCall = calls + 30;
   await calling;
   // A shelf may still expire.
-  await patiently("the mirror equals the export", async () => {
+  await pollUntil("the mirror equals the export", async () => {
     cursors.push(...(await mirror.catchUp(drumline.changes({ after: cursors.at(-1) }))));
     return await mirror.checkEquals(drumline.export()).then(() => true);
   });

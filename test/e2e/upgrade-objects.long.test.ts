@@ -21,7 +21,7 @@ import { limitOf, MAIN } from "../kit/end-to-end.js";
 /** Pause between two payments of a payer, because starting processes needs the processors. */
 const THINK_MS = 100;
 /** Almost the longest time for which a call is repeated, so that no outcome is unknown. */
-const PATIENT = { keyspace: "main", timeoutMs: 280_000 };
+const LONG_TIMEOUT = { keyspace: "main", timeoutMs: 280_000 };
 const TILLS = ["north", "south", "east", "west", "centre"];
 
 /** Pays from its own wallet, and checks every answer against its own account. */
@@ -99,11 +99,11 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const released = await Promise.all(withObjects.map(async (release) => (await oldBuild(release)).objects()));
   for (const objects of [...released, objectsOfToday]) {
     const { connect } = objects;
-    const client = await connect(deployment.hostAddresses, PATIENT);
+    const client = await connect(deployment.hostAddresses, LONG_TIMEOUT);
     t.after(() => client.close());
     clients.push(client);
     if (!canRunOffice(objects)) continue;
-    const office = await connect(deployment.hostAddresses, { ...PATIENT, keyspace: OFFICE });
+    const office = await connect(deployment.hostAddresses, { ...LONG_TIMEOUT, keyspace: OFFICE });
     t.after(() => office.close());
     workers.push(new DeskWorker(office, `desk-${workers.length}`, limit));
   }

@@ -52,7 +52,7 @@ export class Callers {
   }
 
   /** Waits until a further call has succeeded for each key, and so in each shard. */
-  async goOn(when: string): Promise<void> {
+  async awaitProgress(when: string): Promise<void> {
     const from = this.#next;
     const keys = () => new Set(this.#acknowledged.filter((n) => n >= from).map((n) => n % KEYS.length));
     await until(`calls succeed ${when}`, () => keys().size === KEYS.length);

@@ -14,7 +14,7 @@ export interface Answer {
   readonly stderr: string;
 }
 
-const LOOK_MS = 2;
+const POLL_MS = 2;
 
 async function answer(args: readonly string[]): Promise<Answer> {
   const written = { stdout: "", stderr: "" };
@@ -33,7 +33,7 @@ async function answer(args: readonly string[]): Promise<Answer> {
     const endMs = performance.now() + HANG_MS;
     while (openResources().length > 0) {
       if (performance.now() > endMs) throw new Error(`${args.join(" ")} does not end: ${openResources().join(", ")}`);
-      await pause(LOOK_MS);
+      await pause(POLL_MS);
     }
     return { code, ...written };
   } finally {

@@ -28,7 +28,7 @@ const DEPLOYMENT = 77;
 export const TIMING = deriveTiming(2_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 const RTT_MS = 20;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 /** Errors that a call may get during an election. */
 const BETWEEN_LEADERS = ["DL_ERR_NOT_LEADER", "DL_ERR_UNREACHABLE", "DL_ERR_SHARD_NOT_READY"];
@@ -206,7 +206,7 @@ export class Deployment {
       client = new Client(address, credentials.createInsecure(), { "grpc.max_reconnect_backoff_ms": 200 });
       this.#clients.set(address, client);
     }
-    return callUnary(client, method, request, PATIENT);
+    return callUnary(client, method, request, LONG_TIMEOUT);
   }
 
   /** The leader's status. A master that cannot reach a leader answers from its own state, which may be stale. */
@@ -265,12 +265,12 @@ export class Deployment {
 
   async put(shardId: number, key: string, value: string): Promise<void> {
     const command = encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
-    const { value: status } = await this.shards.propose(shardId, command, PATIENT);
+    const { value: status } = await this.shards.propose(shardId, command, LONG_TIMEOUT);
     assert.equal(status, 0);
   }
 
   async get(shardId: number, key: string): Promise<string> {
-    const bytes = await this.shards.read(shardId, encodeKvQuery({ op: "get", key: kvBytes(key) }), PATIENT);
+    const bytes = await this.shards.read(shardId, encodeKvQuery({ op: "get", key: kvBytes(key) }), LONG_TIMEOUT);
     return new TextDecoder().decode(decodeKvAnswer(bytes ?? new Uint8Array([0])).bytes);
   }
 

@@ -45,9 +45,9 @@ export interface Checked {
 }
 
 /** Waits until every shard has all its voters, each running on a live host. */
-export async function awaitStrength(shardIds: readonly number[], checked: Omit<Checked, "load">): Promise<void> {
+export async function awaitFullReplication(shardIds: readonly number[], checked: Omit<Checked, "load">): Promise<void> {
   const { limit, views, voters } = checked;
-  await limit.until("all shards at strength", async () => {
+  await limit.until("all shards fully replicated", async () => {
     const infos = await views.infos(checked.addresses());
     for (const shardId of shardIds) {
       const state = votersIfFullyReplicated(shardId, voters, infos);
@@ -65,7 +65,7 @@ export async function checkAll(checked: Checked): Promise<void> {
   const { load, views, limit, voters } = checked;
   const ledgers = await load.stop();
   const shardIds = ledgers.map((ledger) => ledger.shardId);
-  await awaitStrength(shardIds, checked);
+  await awaitFullReplication(shardIds, checked);
   const addressesOf = async (shardId: number): Promise<string[]> => {
     const placed = votersIfFullyReplicated(shardId, voters, await views.infos(checked.addresses()));
     if (typeof placed === "string") throw new Error(placed);

@@ -31,7 +31,7 @@ const SHORT_LOGS = { snapshotEntries: 20, compactionOverhead: 2 };
 type LogConfig = Partial<typeof SHORT_LOGS>;
 /** So small that most reads come from the disk. */
 const CACHE_BYTES = 8_000;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 function shardOf(key: string): number {
   return 1 + (slotOf(key) % SHARDS.length);
@@ -43,8 +43,8 @@ export class ObjectHosts implements Subject {
   definition: ObjectDefinition;
   readonly #client = new ShardClient(async () => this.hosts.hosts.flatMap((host) => host?.apiAddress ?? []));
   readonly #route: DataRoute = {
-    call: (call) => this.#client.callObject(call, PATIENT),
-    watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...PATIENT, signal }),
+    call: (call) => this.#client.callObject(call, LONG_TIMEOUT),
+    watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...LONG_TIMEOUT, signal }),
   };
   readonly #storage: ObjectStorage;
   readonly #logs: LogConfig;
@@ -121,7 +121,7 @@ export class ObjectHosts implements Subject {
 
   async keys(): Promise<string[]> {
     const list = (shardId: number) =>
-      this.#client.listObjects({ shardId, type: this.definition.name, limit: 1000 }, PATIENT);
+      this.#client.listObjects({ shardId, type: this.definition.name, limit: 1000 }, LONG_TIMEOUT);
     return (await Promise.all(SHARDS.map(list))).flat().sort();
   }
 

@@ -36,11 +36,11 @@ export async function eventually<T>(
  * Repeats a request while it is refused for a temporary reason, such as an election or a member that was briefly
  * silent.
  */
-export async function insist<T>(order: () => Promise<T>, limitMs = 30_000): Promise<T> {
+export async function insist<T>(request: () => Promise<T>, limitMs = 30_000): Promise<T> {
   const end = steadyNow() + limitMs;
   for (;;) {
     try {
-      return await order();
+      return await request();
     } catch (error) {
       const passes = error instanceof OpError && error.outcome === "rejected" && error.retryable;
       if (!passes || steadyNow() > end) throw error;

@@ -165,12 +165,12 @@ test("NATS accepts every password as a string", { skip: skipWithoutNatsServer() 
 });
 
 const DEPLOYMENT = 7;
-const PATIENCE = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
 
 /** Makes a round trip to the server, after which it has processed all earlier subscriptions of `bus`. */
 function settled(bus: Bus, subject: string): Promise<void> {
-  return assert.rejects(bus.request(subject, Buffer.of(), PATIENCE), code("DL_ERR_UNREACHABLE"));
+  return assert.rejects(bus.request(subject, Buffer.of(), LONG_TIMEOUT), code("DL_ERR_UNREACHABLE"));
 }
 
 test("NATS servers of a cluster authenticate each other", { skip: skipWithoutNatsServer() }, async (t) => {
@@ -204,7 +204,9 @@ test("NATS servers of a cluster authenticate each other", { skip: skipWithoutNat
     await Promise.all(servers.map((server) => server.stop()));
   });
   master?.subscribe(reportSubject(DEPLOYMENT), ({ respond }) => respond?.(Buffer.of(1)));
-  const answer = await eventually("an answer", () => host?.request(reportSubject(DEPLOYMENT), Buffer.of(), PATIENCE));
+  const answer = await eventually("an answer", () =>
+    host?.request(reportSubject(DEPLOYMENT), Buffer.of(), LONG_TIMEOUT),
+  );
   assert.deepEqual([...answer], [1]);
 });
 
@@ -223,7 +225,7 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
     const tls = { caFile: filesOf("nats").caFile };
     const bus = createNatsBus({ servers: `nats://localhost:${server.port}`, env, tls, ...options });
     buses.push(bus);
-    await bus.ready(PATIENCE);
+    await bus.ready(LONG_TIMEOUT);
     return bus;
   };
   const master = await connect({ user: "master", pass: "pm" });
@@ -235,14 +237,14 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
   );
   await settled(master, "drumline.nobody");
   for (const subject of [DISCOVER_SUBJECT, ...toMasters]) {
-    assert.equal(String(Buffer.from(await host.request(subject, Buffer.of(), PATIENCE))), subject);
+    assert.equal(String(Buffer.from(await host.request(subject, Buffer.of(), LONG_TIMEOUT))), subject);
   }
   for (const one of closed) one.close();
   await settled(master, "drumline.nobody");
 
   const got: string[] = [];
-  const order = hostSubject(DEPLOYMENT, "h");
-  const toHosts = [order, registrySubject(DEPLOYMENT), discoverReplySubject("n")];
+  const toHost = hostSubject(DEPLOYMENT, "h");
+  const toHosts = [toHost, registrySubject(DEPLOYMENT), discoverReplySubject("n")];
   const heard = new Promise<void>((resolve) => {
     for (const subject of toHosts) {
       host.subscribe(subject, () => {
@@ -252,7 +254,7 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
   });
   await settled(host, reportSubject(DEPLOYMENT));
   // Only masters may publish requests to hosts: a host's message on that subject is not delivered.
-  host.publish(order, Buffer.of());
+  host.publish(toHost, Buffer.of());
   await settled(host, reportSubject(DEPLOYMENT));
   for (const subject of toHosts) master.publish(subject, Buffer.of());
   await heard;

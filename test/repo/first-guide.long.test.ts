@@ -78,7 +78,7 @@ test("the example of the first guide continues when one of its three processes e
       first?.child.kill("SIGKILL");
       await first?.ended;
       const before = others.map(({ votes }) => votes);
-      await eventually("the others go on", () => others.every(({ votes }, i) => votes > (before[i] ?? 0) + 1), HANG_MS);
+      await eventually("others continue", () => others.every(({ votes }, i) => votes > (before[i] ?? 0) + 1), HANG_MS);
     } finally {
       for (const { child } of children) child.kill("SIGKILL");
       await Promise.all(children.map(({ ended }) => ended));

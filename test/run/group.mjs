@@ -26,7 +26,7 @@ const OUTPUT_CHARS_MAX = 32_768;
 const SUMMARY_CHARS_MAX = 500;
 const REPORTER = new URL("./reporter.mjs", import.meta.url).href;
 const TOGETHER = fileURLToPath(new URL("./together.mjs", import.meta.url));
-/** Node cannot tell the processor time of a child. The shell's `times` can, and includes the children of the child. */
+/** Node cannot tell the CPU time of a child. The shell's `times` can, and includes the children of the child. */
 const TIMED = '"$@" 4>&-; code=$?; times >&4; exit $code';
 
 const { values, positionals } = parseArgs({ options: { "at-once": { type: "string" } }, allowPositionals: true });
@@ -54,7 +54,7 @@ async function work() {
   }
 }
 
-/** Resolves to the processor time in seconds. */
+/** Resolves to the CPU time in seconds. */
 async function runProcess(files, path) {
   const program = files.length === 1 ? files : [TOGETHER, ...files];
   const args = ["-c", TIMED, "sh", process.execPath, `--test-reporter=${REPORTER}`, ...program];

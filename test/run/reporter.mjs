@@ -1,5 +1,5 @@
 /**
- * The reporter in each test process. It sends every result to test/run/group.mjs at once, as a line of JSON on file
+ * The reporter in each test process. It sends every result to test/run/group.mjs immediately, as a line of JSON on file
  * descriptor 3, so that it mixes with nothing that the tests print.
  */
 import { writeFileSync } from "node:fs";

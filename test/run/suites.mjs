@@ -45,7 +45,7 @@ const SQLITE_FOLDER = "examples/mirror/";
 const VOLUME = /^import .* from ".*\/kit\/(volume|fast-check)\.js";$/m;
 
 /** The number of files that run in parallel. It suits two cores, because most tests wait for a part of their time. */
-const AT_ONCE = 3;
+const CONCURRENCY = 3;
 
 /**
  * Returns the groups of files that a script runs, one group after the other. `processes` has the files of each process.
@@ -67,7 +67,7 @@ export function planOf(script, { words = [], major = 24, extended = false, manua
     const hasLongVolume = extended || (suite === "long" && !manual);
     const sharesProcesses = words.length === 0 && !hasLongVolume;
     return [
-      { name: suite, files: own.filter((path) => !runsAlone(path)), atOnce: AT_ONCE },
+      { name: suite, files: own.filter((path) => !runsAlone(path)), atOnce: CONCURRENCY },
       { name: `${suite}-serial`, files: own.filter(runsAlone), atOnce: 1 },
     ]
       .filter(({ files }) => files.length > 0)

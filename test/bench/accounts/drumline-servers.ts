@@ -12,7 +12,7 @@ import type { Operation } from "./plan.js";
 import type { Defer, Servers, System } from "./servers.js";
 
 export const DEFAULT_DOWN_AFTER_MS = 300_000;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 export const application = (
   home: string,
@@ -108,7 +108,7 @@ async function start(
   const settings = { app: "accounts", ...(shards === undefined ? {} : { shards }) };
   await eventually("all hosts", async () => (await control.hosts()).filter(({ state }) => state === "up").length === 3);
   await eventually("the keyspace", () => control.createKeyspace("main", settings));
-  await control.waitForKeyspace("main", PATIENT);
+  await control.waitForKeyspace("main", LONG_TIMEOUT);
   await spreadLeaders(hosts.map(({ apiAddress }) => apiAddress));
   return {
     access: {
@@ -121,7 +121,7 @@ async function start(
     // Further shards come only with their row, so that their heartbeats do not count in earlier ones.
     async offer(operation: Operation) {
       if (operation === "kv")
-        await control.waitForShards(await control.createShards(KV_SHARDS, { app: "kv" }), PATIENT);
+        await control.waitForShards(await control.createShards(KV_SHARDS, { app: "kv" }), LONG_TIMEOUT);
       return true;
     },
     killLeader: async () => hosts[0]?.process.kill(),

@@ -10,7 +10,7 @@ import type { System } from "./servers.js";
 export interface PairedOptions extends Pick<RunOptions, "rows" | "under" | "note"> {
   readonly base: System;
   readonly changed: System;
-  /** Times that both systems are started anew. */
+  /** Times that both systems are started again. */
   readonly repetitions: number;
   /** For each row and repetition; at least two. */
   readonly blocks: number;
@@ -63,7 +63,7 @@ async function warmUp(systems: readonly Running[], row: Row, forMs: number): Pro
   }
 }
 
-/** Processor time is read for the whole block, so work that a system puts off into its pauses counts too. */
+/** CPU time is read for the whole block, so work that a system puts off into its pauses counts too. */
 async function runBlock(systems: readonly Running[], row: Row, turnMs: number): Promise<Figures[]> {
   const sides = systems.map((system) => ({ system, before: system.cpuMs(), calls: 0, tookMs: 0 }));
   for (let turn = 0; turn < TURNS; turn++) {
@@ -108,7 +108,7 @@ export function pairedTable(results: PairedResults): string {
   for (const [id, repetitions] of results) {
     for (const [figure, title] of Object.entries(FIGURES) as [Figure, string][]) {
       const means = ([0, 1] as const).map((side) => mean(repetitions.flat().map((block) => block[side][figure])));
-      // Only Linux tells the processor time.
+      // Only Linux tells the CPU time.
       if (means.includes(0)) continue;
       const ratios = repetitions.map((blocks) => blocks.map(([base, changed]) => changed[figure] / base[figure]));
       const { ratio, error } = meanRatio(ratios);

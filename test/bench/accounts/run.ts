@@ -36,7 +36,7 @@ export interface RunOptions {
   readonly note: (text: string) => void;
 }
 
-/** One round of one system. Processor time, write calls and sleeps are those for one call. */
+/** One round of one system. CPU time, write calls and sleeps are those for one call. */
 export interface Round extends Load {
   readonly perSecond: number;
   readonly serverUs: number;
@@ -91,7 +91,7 @@ export class Running {
     return this.#ask<Load>({ type: "load", operation, callers, perSecond, forMs });
   }
 
-  /** The processor time that the servers and the client have used so far. */
+  /** The CPU time that the servers and the client have used so far. */
   cpuMs(): { readonly servers: number; readonly client: number } {
     return { servers: usageOf(this.servers.pids).cpuMs, client: usageOf([this.#client.pid ?? 0]).cpuMs };
   }

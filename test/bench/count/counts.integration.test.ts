@@ -1,4 +1,4 @@
-/** Bounds the work for a call. The counts are exact, because time is simulated; the bounds leave a tenth of room. */
+/** Bounds the work for a call. The counts are exact, because time is simulated; the bounds leave 10% of headroom. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Counts } from "./deployment.js";

@@ -139,7 +139,7 @@ export function hostOf(shardId: number): number {
   return shardId % HOSTS;
 }
 
-/** As the transport over TCP does it. The simulated one sends every message at once. */
+/** As the transport over TCP does it. The simulated one sends every message immediately. */
 function holdNotices(transport: Transport, { timers }: Env): void {
   const send = transport.send.bind(transport);
   const held = new Map<string, WireMessage[]>();

@@ -11,7 +11,7 @@ import { payloadPool } from "./slots.js";
 import type { Ended, System } from "./system.js";
 
 const OPEN_LOOP_STEP_MS = 1;
-const ARRIVALS_AT_ONCE = 500;
+const ARRIVAL_BATCH_SIZE = 500;
 /** Maximum number of open operations per process; above it the client itself drops new arrivals. */
 const OPEN_LOOP_MOST = 200_000;
 const AGAIN_MS = 20;
@@ -162,7 +162,7 @@ export class Load<Outcome> {
     let n = 0;
     while (!this.#stopped && groups.length > 0) {
       const nowMs = performance.now();
-      for (let begun = 0; dueMs <= nowMs && begun < ARRIVALS_AT_ONCE; begun++) {
+      for (let begun = 0; dueMs <= nowMs && begun < ARRIVAL_BATCH_SIZE; begun++) {
         const groupId = groups[n % groups.length] ?? 1;
         this.#arrive(groupId, n, { dueMs, isRead: n % MIX < reads });
         n += 1;

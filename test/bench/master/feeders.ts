@@ -9,7 +9,7 @@ const READY_MS = 120_000;
 /** Number of repairs that masters begin at the same time. */
 const REPAIRS = 64;
 /** Timeout for repair requests. A master may delay them until its reply to the host's next report. */
-const PATIENCE_MS = 60_000;
+const MAX_WAIT_MS = 60_000;
 
 export class Feeders {
   readonly #children: readonly ChildProcess[];
@@ -47,7 +47,7 @@ export class Feeders {
         const requests = this.#of("request");
         return requests.length >= wanted ? requests : undefined;
       },
-      downAfterMs + PATIENCE_MS,
+      downAfterMs + MAX_WAIT_MS,
     );
     const times = asked.map(({ atMs }) => (atMs - died.lastReportMs - downAfterMs) / 1_000).sort((a, b) => a - b);
     return [times[0] ?? 0, times[wanted - 1] ?? 0];

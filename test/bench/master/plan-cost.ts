@@ -1,7 +1,7 @@
 /**
  * Measures the planner alone with very many hosts and shards: when everything is healthy, when every shard is examined,
  * and when a host dies. Run `node dist/test/bench/master/plan-cost.js [hosts] [shards]` after `npm run build`; it
- * prints a line per case with the processor time of its plans.
+ * prints a line per case with the CPU time of its plans.
  */
 import { applyBytes, encodeCommand, MasterState } from "../../../master/db/index.js";
 import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
@@ -55,7 +55,7 @@ class Planner {
     for (let id = 1; id <= size.shards; id++) for (const host of hostsOf(size, id)) shardsOf[host]?.push(id);
     const { env } = this.#world.hostEnv(silentLogger);
     const times = { reportIntervalMs: this.#timing.reportIntervalMs, peerEvidenceMs: this.#timing.peerEvidenceMs };
-    const options = { env, size, dead: this.#dead, onRequest: () => {}, bus: deafBus(), ...times };
+    const options = { env, size, dead: this.#dead, onRequest: () => {}, bus: noOpBus(), ...times };
     this.#hosts = shardsOf.map((shardIds, host) => new SimHost({ ...options, host, shardIds }));
     this.#detector.onLink(true, 0);
     this.#detector.onLeadership(true, 0);
@@ -139,7 +139,7 @@ class Planner {
 }
 
 /** A bus without messages, because reports are passed directly. */
-function deafBus(): Bus {
+function noOpBus(): Bus {
   return {
     status: () => ({ connected: true, connects: 1, lost: 0 }),
     onStatus: () => () => {},

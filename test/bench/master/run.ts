@@ -30,7 +30,7 @@ export interface MasterBench {
 
 export interface MasterFigures {
   readonly coldStartSeconds: number;
-  /** Processor time of the leading master, as a fraction of one core. */
+  /** CPU time of the leading master, as a fraction of one core. */
   readonly steadyCpu: number;
   /** Live heap after a garbage collection. */
   readonly heapBytes: number;

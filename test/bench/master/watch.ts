@@ -3,7 +3,7 @@
  * figures since the last one as a line of JSON, and turns the timing of tasks on or off. Timing every callback has a
  * cost of its own, so the CPU figure comes from a phase without it.
  *
- * A task is one callback of the event loop or one continuation of a promise. Its length is the processor time of the
+ * A task is one callback of the event loop or one continuation of a promise. Its length is the CPU time of the
  * event loop's thread: real time would include waiting for a core on a busy machine, and the time of the whole process
  * would include other threads that collect garbage and compile.
  */
@@ -69,7 +69,7 @@ const SCHEDULE = `/proc/self/task/${process.pid}/schedstat`;
 const schedule = existsSync(SCHEDULE) ? openSync(SCHEDULE, "r") : undefined;
 const digits = Buffer.alloc(32);
 
-/** Processor time of the event loop's thread; of the whole process on systems that do not report it per thread. */
+/** CPU time of the event loop's thread; of the whole process on systems that do not report it per thread. */
 function cpuNowMs(): number {
   if (schedule === undefined) {
     const { user, system } = process.cpuUsage();

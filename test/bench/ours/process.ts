@@ -38,7 +38,7 @@ if (HAS_V8_FLAGS) startUp("host");
 
 const COMPACTION_OVERHEAD = 10_000;
 const LEADERS_LIMIT_MS = 120_000;
-const STARTS_AT_ONCE = 64;
+const START_BATCH_SIZE = 64;
 
 /** Results of the library's calls and of gRPC calls. */
 type Outcome = RequestResult | Ended;
@@ -240,8 +240,8 @@ async function startGroups(host: NodeHost, members: ReadonlyMap<number, string>,
       await host.startOnDiskReplica(members, false, create, config);
     }
   };
-  for (let from = 1; from <= plan.groups; from += STARTS_AT_ONCE) {
-    const to = Math.min(plan.groups + 1, from + STARTS_AT_ONCE);
+  for (let from = 1; from <= plan.groups; from += START_BATCH_SIZE) {
+    const to = Math.min(plan.groups + 1, from + START_BATCH_SIZE);
     await Promise.all(Array.from({ length: to - from }, (_, i) => start(from + i)));
   }
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { dirname } from "node:path";
 import { type Call, callFor, percentile, throughput } from "../workload/calls.js";
 import { serveParent, WorkloadProcess } from "../workload/child.js";
-import { PATIENT } from "../workload/deployment.js";
+import { LONG_TIMEOUT } from "../workload/deployment.js";
 import type { Observation } from "./observer.js";
 import { findRecoveryMs, OpenLoop, type Period } from "./open-loop.js";
 import type { OverloadResult, Step } from "./report.js";
@@ -52,8 +52,8 @@ async function measure(
     (range: number, options = { timeoutMs }): Call =>
     (number) =>
       target.call(range, number, options.timeoutMs);
-  await callFor(row.callers, WARMUP_MS, callRange(0, PATIENT));
-  const capacity = throughput(await callFor(row.callers, measureMs, callRange(0, PATIENT)));
+  await callFor(row.callers, WARMUP_MS, callRange(0, LONG_TIMEOUT));
+  const capacity = throughput(await callFor(row.callers, measureMs, callRange(0, LONG_TIMEOUT)));
   const loop = new OpenLoop();
   const measured = [];
   for (const [at, load] of LOADS.entries()) {

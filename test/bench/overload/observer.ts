@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { FixedLoad, type Times } from "../steady/load.js";
 import { serveParent } from "../workload/child.js";
-import { deploy, PATIENT, type Site } from "../workload/deployment.js";
+import { deploy, LONG_TIMEOUT, type Site } from "../workload/deployment.js";
 import { findRow } from "./rows.js";
 
 const PROBES_PER_SECOND = 50;
@@ -37,9 +37,9 @@ async function startObserving(site: Site, id: string): Promise<() => Promise<Obs
   let notes = 0;
   const poll = async (): Promise<number> => {
     const [hosts, shards, status] = await Promise.all([
-      control.hosts(PATIENT),
-      control.shards(PATIENT),
-      control.detailed.status(PATIENT),
+      control.hosts(LONG_TIMEOUT),
+      control.shards(LONG_TIMEOUT),
+      control.detailed.status(LONG_TIMEOUT),
     ]);
     if (status.overloadNotes?.length) notes += 1;
     for (const { hostId, state } of hosts) if (state === "failing") failing.add(hostId);

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { Agent, request } from "node:http";
 import { incrementOf } from "../workload/counter-app.js";
-import { connectCounter, connectKeyspace, type Keyspace, PATIENT } from "../workload/deployment.js";
+import { connectCounter, connectKeyspace, type Keyspace, LONG_TIMEOUT } from "../workload/deployment.js";
 
 /** Each measured period calls its own range of objects or counters, which therefore count exactly its applied commands. */
 export interface Target {
@@ -33,7 +33,7 @@ export function commands(objects: number, call: AccountCall): OpenTarget {
 }
 
 async function sumBalances({ account }: Keyspace, first: number, count: number): Promise<number> {
-  const balances = Array.from({ length: count }, (_, at) => account(first + at, PATIENT).balance(0));
+  const balances = Array.from({ length: count }, (_, at) => account(first + at, LONG_TIMEOUT).balance(0));
   return (await Promise.all(balances)).reduce((sum, balance) => sum + balance, 0);
 }
 
@@ -47,7 +47,7 @@ export function slowUpdates(waitMs: number): OpenTarget {
     return {
       call: (range, _number, timeoutMs) => client.propose(shardId, incrementOf(range, waitMs), { timeoutMs }),
       countApplied: async (range) =>
-        Number(Buffer.from((await client.read(shardId, Uint8Array.of(range), PATIENT)) ?? assert.fail())),
+        Number(Buffer.from((await client.read(shardId, Uint8Array.of(range), LONG_TIMEOUT)) ?? assert.fail())),
     };
   };
 }

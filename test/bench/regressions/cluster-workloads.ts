@@ -8,7 +8,14 @@ import { privateMiB, usageOf } from "../accounts/usage.js";
 import { recordOf } from "../steady/subject.js";
 import { burst, type Call, callFor, callWhile, percentile, randomText, throughput } from "../workload/calls.js";
 import { incrementOf } from "../workload/counter-app.js";
-import { connectCounter, type Deployment, deploy, type Keyspace, PATIENT, type Site } from "../workload/deployment.js";
+import {
+  connectCounter,
+  type Deployment,
+  deploy,
+  type Keyspace,
+  LONG_TIMEOUT,
+  type Site,
+} from "../workload/deployment.js";
 import type { Turn } from "./figures.js";
 import { evictStateFiles } from "./page-cache.js";
 
@@ -118,7 +125,7 @@ export async function mixedSizes(site: Site): Promise<Turn> {
       await proposal.finally(() => latenciesMs.push(performance.now() - startMs));
     };
     const small = callWhile(4, () => isUploading, proposeSmall);
-    const upload = await burst(150, () => client.propose(shardId, large, PATIENT));
+    const upload = await burst(150, () => client.propose(shardId, large, LONG_TIMEOUT));
     isUploading = false;
     const failed = upload.failed + (await small).failed;
     return { perSecond: throughput(upload), medianMs: percentile(latenciesMs, 50), failed };
@@ -153,7 +160,7 @@ export async function scrub(site: Site): Promise<Turn> {
   await waitUntilSettled(deployment);
   return async () => {
     const startMs = performance.now();
-    const { equal, findings } = await deployment.cluster.control.scrub(PATIENT);
+    const { equal, findings } = await deployment.cluster.control.scrub(LONG_TIMEOUT);
     assert.equal(equal, shards, JSON.stringify(findings));
     return { tookMs: performance.now() - startMs };
   };

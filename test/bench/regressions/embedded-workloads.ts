@@ -7,7 +7,7 @@ import { exportOf } from "../accounts/drumline-driver.js";
 import { diskUsageOf } from "../accounts/usage.js";
 import { defineApp, FOLDER_ROWS } from "../workload/app.js";
 import { percentile, randomText } from "../workload/calls.js";
-import { PATIENT, type Site } from "../workload/deployment.js";
+import { LONG_TIMEOUT, type Site } from "../workload/deployment.js";
 import { burstTurn } from "./cluster-workloads.js";
 import type { Turn } from "./figures.js";
 import { evictStateFiles } from "./page-cache.js";
@@ -28,7 +28,7 @@ async function openApp({ home, directory }: Site, storage: ObjectStorage) {
   const { open }: Server = await import(exportOf(home, "drumline/server"));
   return {
     ...app,
-    drumline: await open({ objects: Object.values(app), data: directory, storage, shards: 1, ...PATIENT }),
+    drumline: await open({ objects: Object.values(app), data: directory, storage, shards: 1, ...LONG_TIMEOUT }),
   };
 }
 
@@ -100,6 +100,6 @@ export async function embeddedBurst({ home, directory }: Site): Promise<Turn> {
       key: Buffer.from(`k${number}`),
       value: Buffer.alloc(100_000, number),
     });
-    return host.syncPropose(host.getNoOPSession(1), command, PATIENT);
+    return host.syncPropose(host.getNoOPSession(1), command, LONG_TIMEOUT);
   });
 }

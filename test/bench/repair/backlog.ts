@@ -52,8 +52,8 @@ interface Store {
 const DOWN_AFTER_MS = 15_000;
 const CREATED_PER_REQUEST = 100;
 const COMPACTED_BYTES = 16_384;
-const READS_AT_ONCE = 256;
-const PATIENT = { timeoutMs: 60_000 };
+const READ_BATCH_SIZE = 256;
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 /** An even share is three quarters of the shards. Balancing stops within its tolerance of that. */
 const FILLED_SHARE = 0.7;
 
@@ -94,7 +94,7 @@ async function moveReplicas(
   if (first === undefined) throw new Error("the cluster has no host");
   note(`waiting for the first operation (${cause})`);
   if (cause === "death") await first.process.kill();
-  if (cause === "drain") await control.drainHosts([first.hostId], { force: true, ...PATIENT });
+  if (cause === "drain") await control.drainHosts([first.hostId], { force: true, ...LONG_TIMEOUT });
   await cluster.startHosts(1);
   const received = async (): Promise<number> =>
     (await control.hosts()).find(({ hostId }) => hostId === cluster.hosts.at(-1)?.hostId)?.replicas ?? 0;
@@ -123,8 +123,8 @@ async function underWrites(store: Store, perSecond: number, work: () => Promise<
   const pace = await work().finally(() => clearInterval(timer));
   const acknowledged = (await Promise.all(writes)).flat();
   let lost = 0;
-  for (let at = 0; at < acknowledged.length; at += READS_AT_ONCE) {
-    const found = await Promise.all(acknowledged.slice(at, at + READS_AT_ONCE).map((n) => store.has(n)));
+  for (let at = 0; at < acknowledged.length; at += READ_BATCH_SIZE) {
+    const found = await Promise.all(acknowledged.slice(at, at + READ_BATCH_SIZE).map((n) => store.has(n)));
     lost += found.filter((isThere) => !isThere).length;
   }
   return { ...pace, acknowledged: acknowledged.length, failed: writes.length - acknowledged.length, lost };
@@ -132,7 +132,7 @@ async function underWrites(store: Store, perSecond: number, work: () => Promise<
 
 async function createKv({ control, hosts }: LocalCluster, shards: number): Promise<Store> {
   const batches = Array.from({ length: shards / CREATED_PER_REQUEST }, (_, batch) => {
-    const request = { key: `backlog-${batch}`, app: "kv", voters: 3, ...PATIENT };
+    const request = { key: `backlog-${batch}`, app: "kv", voters: 3, ...LONG_TIMEOUT };
     return until("new shards", () => control.createShards(CREATED_PER_REQUEST, request));
   });
   const shardIds = (await Promise.all(batches)).flat();
@@ -141,7 +141,7 @@ async function createKv({ control, hosts }: LocalCluster, shards: number): Promi
   const shardOf = (n: number): KvClient => new KvClient(client, shardIds[n % shards] ?? 0);
   return {
     write: (n) => shardOf(n).put(`key-${n}`, "value"),
-    has: async (n) => (await shardOf(n).get(`key-${n}`, PATIENT)) !== undefined,
+    has: async (n) => (await shardOf(n).get(`key-${n}`, LONG_TIMEOUT)) !== undefined,
     close: () => {
       client.close();
       registry.close();
@@ -164,8 +164,8 @@ async function compactLogs({ hosts }: LocalCluster): Promise<void> {
 }
 
 async function createObjects({ control, hosts }: LocalCluster, shards: number): Promise<Store> {
-  await until("the keyspace", () => control.createKeyspace("main", { app: "objects-note", shards, ...PATIENT }));
-  await control.waitForKeyspace("main", PATIENT);
+  await until("the keyspace", () => control.createKeyspace("main", { app: "objects-note", shards, ...LONG_TIMEOUT }));
+  await control.waitForKeyspace("main", LONG_TIMEOUT);
   const client = await connect(hosts.map(({ apiAddress }) => apiAddress));
   const write = (n: number): Promise<number> => client.object(Note, `key-${n}`).write("value");
   // A note returns its number of writes, so a second write shows whether the first one is there.

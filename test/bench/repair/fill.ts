@@ -9,7 +9,7 @@ import { insist } from "../../kit/wait.js";
 const VALUE_BYTES = 4_096;
 const BATCH = 64;
 /** Number of shards filled at the same time. */
-const AT_ONCE = 8;
+const CONCURRENCY = 8;
 const SNAPSHOT_MS = 60_000;
 /** So low that a new replica gets the data by a snapshot, not from the log. */
 const COMPACTION_OVERHEAD = 1;
@@ -35,7 +35,7 @@ export async function fill(shards: readonly Filled[], views: HostInfoFetcher, by
       }
     }
   };
-  await Promise.all(Array.from({ length: AT_ONCE }, worker));
+  await Promise.all(Array.from({ length: CONCURRENCY }, worker));
 }
 
 async function put(host: HostClient, shardId: number, count: number): Promise<void> {

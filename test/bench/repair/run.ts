@@ -54,7 +54,7 @@ const MASTERS = 3;
 const VOTERS = 3;
 const LIMIT_MS = 600_000;
 /** The interval is long, because every poll costs the hosts time. */
-const LOOK_MS = 200;
+const POLL_MS = 200;
 
 /** Disturbs a deployment whose clients have not started yet, and measures the effect. */
 export type Disturbance<Figures> = (bench: RepairBench, deployment: Deployment, clients: Clients) => Promise<Figures>;
@@ -105,7 +105,7 @@ async function startShards(bench: RepairBench, { cluster, infos }: Deployment): 
   });
   const request = { key: "bench", app: "kv", voters: VOTERS, timeoutMs: CREATE_SHARDS_TIMEOUT_MS };
   const shardIds = await until("shards are created", () => control.createShards(count, request));
-  const placed = await until("all at strength", async () => atStrength(shardIds, await infos()));
+  const placed = await until("all fully replicated", async () => fullyReplicated(shardIds, await infos()));
   return placed.map((voters, i) => ({ shardId: shardIds[i] ?? 0, addresses: leaderFirst(voters) }));
 }
 
@@ -167,7 +167,7 @@ export async function killOne(
 }
 
 /** The voters of each shard; undefined while a shard lacks one. */
-function atStrength(shardIds: readonly number[], infos: readonly NodeHostInfo[]): RunningVoter[][] | undefined {
+function fullyReplicated(shardIds: readonly number[], infos: readonly NodeHostInfo[]): RunningVoter[][] | undefined {
   const all: RunningVoter[][] = [];
   for (const shardId of shardIds) {
     const voters = votersIfFullyReplicated(shardId, VOTERS, infos);
@@ -179,10 +179,10 @@ function atStrength(shardIds: readonly number[], infos: readonly NodeHostInfo[])
 
 /** Resolves when every voter has applied at least what was committed when all shards had their voters again. */
 export async function caughtUp(shardIds: readonly number[], infos: () => Promise<NodeHostInfo[]>): Promise<void> {
-  const again = await until("all at strength again", async () => atStrength(shardIds, await infos()));
+  const again = await until("all fully replicated again", async () => fullyReplicated(shardIds, await infos()));
   const goals = again.map((voters) => Math.max(...voters.map(({ replica }) => replica.commit)));
   await until("all have the data", async () => {
-    const now = atStrength(shardIds, await infos());
+    const now = fullyReplicated(shardIds, await infos());
     return now?.every((voters, i) => voters.every(({ replica }) => replica.applied >= (goals[i] ?? 0)));
   });
 }
@@ -193,5 +193,5 @@ function leaderFirst(voters: readonly RunningVoter[]): string[] {
 }
 
 function until<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
-  return new Deadline(LIMIT_MS, new AbortController().signal).until(what, probe, { everyMs: LOOK_MS });
+  return new Deadline(LIMIT_MS, new AbortController().signal).until(what, probe, { everyMs: POLL_MS });
 }

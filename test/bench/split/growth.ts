@@ -61,18 +61,18 @@ async function grow(control: MasterClient, client: ObjectClient, accounts: numbe
   const all = new Map<number, Shard>();
   let live: Shard[] = [];
   let created = 0;
-  const look = async (): Promise<void> => {
+  const poll = async (): Promise<void> => {
     const { shards } = await control.keyspace("main", { timeoutMs: HANG_MS });
     live = shards.map((range) => all.get(range.shardId) ?? { ...range, announcedMs: 0, longestMs: 0 });
     for (const shard of live) {
       all.set(shard.shardId, shard);
-      // The masters refuse a dry run while another split is under way.
+      // The masters refuse a dry run while another split is in progress.
       const plan = await control.splitShard(shard.shardId, { dryRun: true }).catch(() => undefined);
       shard.announcedMs = plan?.expectedPauseMs || shard.announcedMs;
     }
   };
   const observer = async (): Promise<void> => {
-    for (; created < accounts; await sleep(POLL_MS)) await look();
+    for (; created < accounts; await sleep(POLL_MS)) await poll();
   };
   const caller = async (): Promise<void> => {
     while (created < accounts) {
@@ -84,7 +84,7 @@ async function grow(control: MasterClient, client: ObjectClient, accounts: numbe
       if (shard !== undefined) shard.longestMs = Math.max(shard.longestMs, performance.now() - beganMs);
     }
   };
-  await look();
+  await poll();
   const beganMs = performance.now();
   await Promise.all([observer(), ...Array.from({ length: CALLERS }, caller)]).finally(() => {
     created = accounts;

@@ -50,7 +50,7 @@ export const Page = defineObject("page", {
   },
 });
 `;
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const DEFAULT_DOWN_AFTER_MS = 300_000;
 const FILLERS = 256;
 /** Longer than two windows in which hosts measure sizes. */
@@ -77,9 +77,9 @@ export async function measurePause(options: PauseOptions): Promise<Pause> {
     await cluster.startHosts(3);
     const app = appNameForStorage("pages", options.storage);
     await eventually("the keyspace", () => cluster.control.createKeyspace("main", { app, shards: 3 }));
-    await cluster.control.waitForKeyspace("main", PATIENT);
+    await cluster.control.waitForKeyspace("main", LONG_TIMEOUT);
     const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
-    client = await connect(addresses, PATIENT);
+    client = await connect(addresses, LONG_TIMEOUT);
     return await splitUnderCalls(cluster, client, options);
   } finally {
     client?.close();
@@ -101,18 +101,18 @@ async function splitUnderCalls({ control }: LocalCluster, client: ObjectClient, 
 
   const stop = new AbortController();
   const callers = [large, ...others].map((range) => callUntil(page(keysIn(range).next().value), stop.signal));
-  const order = async () => {
+  const split = async () => {
     await sleep(SETTLE_MS);
     const { sizeBytes } = await control.shard(large.shardId);
     const startMs = performance.now();
     const { operationId, expectedPauseMs } = await control.splitShard(large.shardId, { allowPause: true });
-    const { state, detail } = await control.waitForOperation(operationId, PATIENT);
+    const { state, detail } = await control.waitForOperation(operationId, LONG_TIMEOUT);
     assert.equal(state, "done", detail);
     await sleep(AFTER_MS);
     return { startMs, reportedBytes: sizeBytes, expectedMs: expectedPauseMs };
   };
   const [{ startMs, ...told }, paused = [], ...rest] = await Promise.all([
-    order().finally(() => stop.abort()),
+    split().finally(() => stop.abort()),
     ...callers,
   ]);
   const within = (calls: readonly Call[], fromMs: number, toMs = Number.POSITIVE_INFINITY): number[] =>

@@ -9,7 +9,7 @@ import { isOpError } from "../../../shared/errors.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually } from "../../kit/wait.js";
 import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
-import { type Begin, PATIENT, type Place, recordOf, type Subject, until } from "./subject.js";
+import { type Begin, LONG_TIMEOUT, type Place, recordOf, type Subject, until } from "./subject.js";
 
 const HOSTS = 3;
 /** Longer than the restart of a host. */
@@ -80,7 +80,7 @@ export async function startCluster(
     fixedHostPorts: true,
     program: join(home, "deploy", "drumline.cjs"),
     hostFlags: () => ["--app-module", module],
-    hostProcess: { env, readyLimitMs: PATIENT.timeoutMs },
+    hostProcess: { env, readyLimitMs: LONG_TIMEOUT.timeoutMs },
   });
   defer(() => cluster.stop());
   const recorder = `import { recordStops } from "${new URL("stops.js", import.meta.url)}";`;
@@ -96,11 +96,11 @@ export async function startCluster(
 
 export async function createKeyspace({ control }: LocalCluster, storage: ObjectStorage): Promise<void> {
   await eventually("the keyspace", () => control.createKeyspace("main", { app: "accounts", storage }));
-  await control.waitForKeyspace("main", PATIENT);
+  await control.waitForKeyspace("main", LONG_TIMEOUT);
 }
 
 export async function backup({ control }: LocalCluster, to: string): Promise<void> {
-  const { failed } = await control.backup({ to, ...PATIENT });
+  const { failed } = await control.backup({ to, ...LONG_TIMEOUT });
   assert.equal(failed, 0);
 }
 
@@ -110,7 +110,7 @@ async function snapshot(cluster: LocalCluster): Promise<void> {
   const save = async ({ apiAddress }: Member): Promise<void> => {
     const host = new HostClient(apiAddress);
     const request = ({ shardId }: ManagedShard) =>
-      host.requestSnapshot(shardId, {}, PATIENT).catch((error: unknown) => {
+      host.requestSnapshot(shardId, {}, LONG_TIMEOUT).catch((error: unknown) => {
         if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY") throw error;
       });
     await Promise.all(shards.map(request)).finally(() => host.close());
@@ -122,7 +122,7 @@ async function split({ control }: LocalCluster): Promise<void> {
   // The oldest shard is not the half of an earlier split.
   const shardId = Math.min(...(await control.keyspace("main")).shards.map((shard) => shard.shardId));
   const { operationId } = await control.splitShard(shardId, { allowPause: true });
-  const { state, detail } = await control.waitForOperation(operationId, PATIENT);
+  const { state, detail } = await control.waitForOperation(operationId, LONG_TIMEOUT);
   assert.equal(state, "done", detail);
 }
 
@@ -139,7 +139,7 @@ async function failover({ hosts, control }: LocalCluster): Promise<void> {
   const lost = hosts.at(-1) ?? assert.fail();
   await lost.process.kill();
   const isDown = async () =>
-    (await control.hosts(PATIENT)).find(({ hostId }) => hostId === lost.hostId)?.state === "down";
+    (await control.hosts(LONG_TIMEOUT)).find(({ hostId }) => hostId === lost.hostId)?.state === "down";
   await until(isDown);
 }
 
@@ -148,10 +148,10 @@ export async function repair(cluster: LocalCluster, begin: Begin, shardIds?: rea
   const { hosts, control } = cluster;
   const lost = hosts.at(-1) ?? assert.fail();
   await failover(cluster);
-  const live = new Set(shardIds ?? (await control.keyspace("main", PATIENT)).shards.map(({ shardId }) => shardId));
+  const live = new Set(shardIds ?? (await control.keyspace("main", LONG_TIMEOUT)).shards.map(({ shardId }) => shardId));
   await begin();
   await cluster.startHosts(1);
   const isWhole = ({ state, operationId, replicas }: ManagedShard): boolean =>
     state === "healthy" && operationId === 0 && replicas.every(({ hostId }) => hostId !== lost.hostId);
-  await until(async () => (await control.shards(PATIENT)).every((one) => !live.has(one.shardId) || isWhole(one)));
+  await until(async () => (await control.shards(LONG_TIMEOUT)).every((one) => !live.has(one.shardId) || isWhole(one)));
 }

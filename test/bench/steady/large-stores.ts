@@ -10,7 +10,7 @@ import { eventually } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
 import type { Defer } from "../accounts/servers.js";
 import { createKeyspace } from "./drumline.js";
-import { PATIENT } from "./subject.js";
+import { LONG_TIMEOUT } from "./subject.js";
 
 export const VALUE_BYTES = 8_192;
 const TEXT_LENGTH = 7_800;
@@ -60,7 +60,7 @@ export async function openObjects(cluster: LocalCluster, defer: Defer): Promise<
 
 export async function openPairs({ control, hosts }: LocalCluster, defer: Defer): Promise<LargeStore> {
   const shardIds = await eventually("the shards", () => control.createShards(KV_SHARDS, { app: "kv-disk", key: "a" }));
-  await control.waitForShards(shardIds, PATIENT);
+  await control.waitForShards(shardIds, LONG_TIMEOUT);
   const registry = await ShardRegistry.open(hosts.map(({ apiAddress }) => apiAddress));
   const client = new ShardClient(registry);
   defer(() => registry.close());

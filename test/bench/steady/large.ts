@@ -18,7 +18,7 @@ import { backup, repair, startCluster } from "./drumline.js";
 import { type LargeStore, largeApplication, openObjects, openPairs, textOf } from "./large-stores.js";
 import { FixedLoad, type Times } from "./load.js";
 import { inPlace, STRIDE, type SteadyOptions } from "./run.js";
-import { type Begin, PATIENT, until } from "./subject.js";
+import { type Begin, LONG_TIMEOUT, until } from "./subject.js";
 
 export const LARGE_SYSTEMS = ["disk", "kv-disk"] as const;
 export const LARGE_WORK = ["backup", "crash", "repair"] as const;
@@ -77,7 +77,7 @@ export function measureLarge(options: LargeOptions): Promise<LargePhase[]> {
       await rm(backups, { recursive: true, force: true });
     }
     note("comparing the replicas, and reading every value");
-    const { equal, findings } = await cluster.control.scrub(PATIENT);
+    const { equal, findings } = await cluster.control.scrub(LONG_TIMEOUT);
     assert.deepEqual({ equal, findings }, { equal: shardIds.length, findings: [] });
     await values.checkAll();
     assert.equal(cluster.liveHosts.length, hosts, "a host has ended");
@@ -114,7 +114,7 @@ async function crash(cluster: LocalCluster, begin: Begin): Promise<void> {
   await evict(host);
   await begin();
   await start(cluster, host);
-  await until(async () => (await cluster.control.shards(PATIENT)).every(({ state }) => state === "healthy"));
+  await until(async () => (await cluster.control.shards(LONG_TIMEOUT)).every(({ state }) => state === "healthy"));
 }
 
 /** The kernel keeps the pages that a process has mapped, so the hosts must stop. */

@@ -37,7 +37,7 @@ export interface Figures {
 }
 
 const CALLERS = 256;
-const CREATED_AT_ONCE = 20_000;
+const CREATE_BATCH_SIZE = 20_000;
 const WARMUP_MS = 10_000;
 const MAXIMUM_MS = 10_000;
 /** A prime, so that the calls reach all accounts. */
@@ -145,8 +145,8 @@ class Accounts {
   }
 
   async create(): Promise<void> {
-    for (let first = 0; first < this.#count; first += CREATED_AT_ONCE) {
-      const length = Math.min(CREATED_AT_ONCE, this.#count - first);
+    for (let first = 0; first < this.#count; first += CREATE_BATCH_SIZE) {
+      const length = Math.min(CREATE_BATCH_SIZE, this.#count - first);
       await this.#subject.create(Array.from({ length }, (_, at) => first + at));
     }
   }

@@ -6,7 +6,7 @@ import type { Defer } from "../accounts/servers.js";
 export const WORK = ["snapshot", "backup", "split", "rolling", "failover", "repair"] as const;
 export type Work = (typeof WORK)[number];
 
-/** The measurement begins anew. */
+/** The measurement begins again. */
 export type Begin = () => Promise<void>;
 
 export interface Subject {
@@ -28,7 +28,7 @@ export interface Place {
   readonly defer: Defer;
 }
 
-export const PATIENT = { timeoutMs: 1_200_000 };
+export const LONG_TIMEOUT = { timeoutMs: 1_200_000 };
 
 /** About 160 bytes when encoded. */
 export function recordOf(number: number) {
@@ -45,6 +45,6 @@ export function recordOf(number: number) {
 
 /** Polls rarely, because the servers share the cores. */
 export async function until(holds: () => Promise<boolean>): Promise<void> {
-  const limit = new Deadline(PATIENT.timeoutMs, new AbortController().signal);
+  const limit = new Deadline(LONG_TIMEOUT.timeoutMs, new AbortController().signal);
   await limit.until("the end of the work", () => holds().catch(() => false), { everyMs: 250 });
 }

@@ -32,12 +32,12 @@ export async function startValkey({ directory, objects, defer }: Place): Promise
     if (server?.kill("SIGKILL") === true) await once(server, "exit");
   };
   const connect = (number: number): Redis => {
-    const patient = {
+    const retries = {
       retryStrategy: () => RECONNECT_MS,
       maxLoadingRetryTime: RECONNECT_MS,
       maxRetriesPerRequest: null,
     };
-    const client = new Redis({ host: "127.0.0.1", port: ports[number] ?? 0, enableAutoPipelining: true, ...patient });
+    const client = new Redis({ host: "127.0.0.1", port: ports[number] ?? 0, enableAutoPipelining: true, ...retries });
     defer(() => client.disconnect());
     return client.on("error", () => {});
   };

@@ -34,7 +34,9 @@ export function runChild<T>({ script, task, onProgress }: ChildRun, check: (resu
   });
 }
 
-/** Runs in the child: does the task, sends the result and exits at once, so everything left open ends as in a kill. */
+/**
+ * Runs in the child: does the task, sends the result and exits immediately, so everything left open ends as in a kill.
+ */
 export async function serveTask<T>(
   work: (task: T, progress: (done: number) => void) => Promise<unknown>,
 ): Promise<void> {

@@ -87,7 +87,7 @@ async function start(task: RestartTask): Promise<RestartResult> {
     }),
   );
   const readySeconds = seconds();
-  await resting(host, replicas);
+  await awaitQuiescence(host, replicas);
   const heapBytesPerReplica = (heapBytes() - heapBefore) / replicas;
   const { rss } = process.memoryUsage();
   await host.close();
@@ -99,7 +99,7 @@ async function led(host: NodeHost, shardId: number): Promise<void> {
 }
 
 /** Waits until every replica is quiescent, so that no work of the start remains. */
-async function resting(host: NodeHost, replicas: number): Promise<void> {
+async function awaitQuiescence(host: NodeHost, replicas: number): Promise<void> {
   while (host.engineStats().resting < replicas) await new Promise((resolve) => setTimeout(resolve, 50));
 }
 

@@ -39,7 +39,7 @@ const NEIGHBOURS = Array.from({ length: 16 }, (_, i) => 2 + i);
 /** Pause between an answer and the next proposal on the same shard. */
 const PAUSE_MS = 2;
 /** Long enough that a slow machine does not cause timeouts. */
-const PATIENT = { timeoutMs: 600_000 };
+const LONG_TIMEOUT = { timeoutMs: 600_000 };
 
 class Remote {
   readonly #child: ChildProcess;
@@ -68,12 +68,12 @@ class Remote {
 
   next(wanted: (message: FromReceiver) => boolean): Promise<FromReceiver> {
     return new Promise((resolve) => {
-      const look = (message: FromReceiver): void => {
+      const listener = (message: FromReceiver): void => {
         if (!wanted(message)) return;
-        this.#answers = this.#answers.filter((other) => other !== look);
+        this.#answers = this.#answers.filter((other) => other !== listener);
         resolve(message);
       };
-      this.#answers.push(look);
+      this.#answers.push(listener);
     });
   }
 
@@ -126,8 +126,8 @@ class Sender {
     const config = { shardId: STREAMED, replicaId: 1, snapshotEntries: 0 };
     await this.#host.startOnDiskReplica(new Map([[1, this.#host.raftAddress]]), false, make, config);
     await this.#led(STREAMED);
-    await this.#host.syncPropose(noOpSession(STREAMED), new Uint8Array(16), PATIENT);
-    await this.#host.syncRequestSnapshot(STREAMED, { compactionOverhead: 0 }, PATIENT);
+    await this.#host.syncPropose(noOpSession(STREAMED), new Uint8Array(16), LONG_TIMEOUT);
+    await this.#host.syncRequestSnapshot(STREAMED, { compactionOverhead: 0 }, LONG_TIMEOUT);
   }
 
   async beginNeighbours(): Promise<void> {
@@ -152,11 +152,11 @@ class Sender {
     const member = { shardId: STREAMED, replicaId: this.#replicaId };
     const stored = this.#watch.next();
     const recovered = this.#remote.next(({ kind }) => kind === "recovered");
-    await this.#host.syncRequestAddNonVoting(STREAMED, this.#replicaId, this.#remote.raftAddress, 0, PATIENT);
+    await this.#host.syncRequestAddNonVoting(STREAMED, this.#replicaId, this.#remote.raftAddress, 0, LONG_TIMEOUT);
     await this.#remote.tell({ kind: "join", ...member });
     const seconds = await stored;
     await recovered;
-    await this.#host.syncRequestDeleteReplica(STREAMED, this.#replicaId, 0, PATIENT);
+    await this.#host.syncRequestDeleteReplica(STREAMED, this.#replicaId, 0, LONG_TIMEOUT);
     await this.#remote.tell({ kind: "drop", ...member });
     return this.#stateBytes / seconds;
   }
@@ -169,7 +169,7 @@ class Sender {
     const loop = async (shardId: number): Promise<void> => {
       while (!over) {
         const startMs = performance.now();
-        await this.#host.syncPropose(noOpSession(shardId), command, PATIENT);
+        await this.#host.syncPropose(noOpSession(shardId), command, LONG_TIMEOUT);
         latencies.push(performance.now() - startMs);
         await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
       }

@@ -14,7 +14,7 @@ import type { App, ObjectsModule } from "./app.js";
 import { DELAYED_HOST, delayPort } from "./delay.js";
 
 const HOSTS = 3;
-export const PATIENT = { timeoutMs: HANG_MS };
+export const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 export interface Site {
   /** The folder of a package, or of a built checkout. */
@@ -64,7 +64,7 @@ export async function connectCounter(
 ): Promise<{ readonly client: ShardClient; readonly shardId: number }> {
   const clients: typeof import("../../../shared/client/index.js") = await import(exportOf(home, "drumline/client"));
   const registry = await clients.ShardRegistry.open(addresses);
-  const { shardId } = await registry.waitFor({ app: "counter" }, PATIENT);
+  const { shardId } = await registry.waitFor({ app: "counter" }, LONG_TIMEOUT);
   return { client: new clients.ShardClient(registry), shardId };
 }
 
@@ -113,7 +113,7 @@ export const { Account } = defineApp(objects);`,
   const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
   if (hasCounter) {
     const shardId = await eventually("the shard", () => control.createShard({ app: "counter", key: "counter" }));
-    await control.waitForShards([shardId], PATIENT);
+    await control.waitForShards([shardId], LONG_TIMEOUT);
   }
   return {
     cluster,
@@ -122,7 +122,7 @@ export const { Account } = defineApp(objects);`,
     spreadLeaders: () => spreadLeaders(addresses),
     async createKeyspace(keyspace, settings) {
       await eventually("the keyspace", () => control.createKeyspace(keyspace, { app: "accounts", ...settings }));
-      await control.waitForKeyspace(keyspace, PATIENT);
+      await control.waitForKeyspace(keyspace, LONG_TIMEOUT);
       await spreadLeaders(addresses);
       return await connectKeyspace(home, addresses, keyspace);
     },

@@ -167,7 +167,7 @@ test("the first object of the README keeps a deposit through kill -9, and refuse
   const [start = "", again = ""] = linesOf("README.md", section);
   assert.deepEqual([printedBy(start), printedBy(again)], ["100", "200"]);
 
-  // Without `close`, the program goes on running.
+  // Without `close`, the program keeps running.
   reader.save("bank.mjs", program.replace("await drumline.close();", ""));
   const first = reader.start(start);
   await untilPrinted(first, /\n/);

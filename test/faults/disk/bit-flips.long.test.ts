@@ -93,8 +93,8 @@ test("P48: a flipped bit anywhere is reported with the file name, or changes not
   const opener = new Opener();
   t.after(() => opener.stop());
   copy(top, place);
-  const sound = await opener.open(place, "walk");
-  assert.deepEqual(sound.reported, []);
+  const intact = await opener.open(place, "walk");
+  assert.deepEqual(intact.reported, []);
   const reported = { log: 0, checkpoint: 0, snapshot: 0 };
   for (const { kind, file, offset, bit, live } of places(top)) {
     copy(top, place);
@@ -110,7 +110,7 @@ test("P48: a flipped bit anywhere is reported with the file name, or changes not
         `${where}: ${found.reported.join("; ")}`,
       );
     } else {
-      assert.equal(found.content, sound.content, `${where}: different, and nothing is said`);
+      assert.equal(found.content, intact.content, `${where}: different, and nothing is said`);
       assert.ok(!live, `${where}: in use, and nothing is said`);
     }
   }
@@ -179,8 +179,8 @@ test("P48: a flipped bit in a kv-disk table is reported by file, or changes noth
     cpSync(top, place, { recursive: true });
   };
   restore();
-  const sound = await opener.open(place, "machine");
-  assert.deepEqual(sound.reported, []);
+  const intact = await opener.open(place, "machine");
+  assert.deepEqual(intact.reported, []);
   const pages = readFileSync(join(top, "data.mdb"));
   const written = Array.from(pages.keys()).filter((offset) => pages[offset] !== 0);
   const { int } = seededRandom(SEED);
@@ -195,7 +195,7 @@ test("P48: a flipped bit in a kv-disk table is reported by file, or changes noth
       throw new Error(where, { cause: error });
     });
     if (found.reported.length === 0) {
-      assert.equal(found.content, sound.content, `${where}: different, and nothing is said`);
+      assert.equal(found.content, intact.content, `${where}: different, and nothing is said`);
       continue;
     }
     reported += 1;

@@ -47,20 +47,20 @@ async function open(dataDir: string, walk: boolean): Promise<Opened> {
     const reported = incomplete === undefined ? [] : [incomplete];
     const content: unknown[] = [removed];
     const inOrder = [...replicas].sort((a, b) => a.shardId - b.shardId);
-    for (const replica of inOrder) content.push(await look(replica, { logDb, paths, reported }));
+    for (const replica of inOrder) content.push(await readReplica(replica, { logDb, paths, reported }));
     return { content: JSON.stringify(content), reported };
   } finally {
     await logDb.close();
   }
 }
 
-interface Looking {
+interface ReadContext {
   readonly logDb: WalLogDb;
   readonly paths: { readonly snapshots: string };
   readonly reported: string[];
 }
 
-async function look(replica: RecoveredReplica, { logDb, paths, reported }: Looking): Promise<unknown> {
+async function readReplica(replica: RecoveredReplica, { logDb, paths, reported }: ReadContext): Promise<unknown> {
   const { shardId, replicaId, hardState, first, last, precedingTerm, snapshot, damage } = replica;
   if (damage !== undefined) {
     reported.push(damage);

@@ -50,7 +50,7 @@ for (const kind of ["ext4", "tmpfs"] as const) {
         assert.ok(answers.has("DL_ERR_DISK_FULL"), [...answers].join());
         assert.equal(await hosts.get(0, "a"), "1");
         disk.free();
-        await eventually("writes go on", async () => (await put(host, "b")) === undefined);
+        await eventually("writes continue", async () => (await put(host, "b")) === undefined);
         assert.equal(await hosts.get(0, "b"), VALUE);
         // The snapshot that was due while the disk was full may still be being saved.
         await insist(() => host.syncRequestSnapshot(SHARD));

@@ -45,11 +45,11 @@ export const BYTES_PER_REPLICA_MAX = 8 * 1024;
 const HOSTS = 3;
 const KV = kvApp();
 /** Number of starts, writes and stops that run at the same time, so that they share log appends. */
-const AT_ONCE = 250;
+const CONCURRENCY = 250;
 const WARM_UP_ROUNDS = 2;
 /** Handles for the standard streams of the process, which open at the first output. */
 const STANDARD_STREAMS = ["PipeWrap", "TTYWrap"];
-const PATIENCE = { timeoutMs: 120_000 };
+const LONG_TIMEOUT = { timeoutMs: 120_000 };
 /** A write whose leader is deposed before the commit stays open until its deadline, so the deadline is short. */
 const TRY = { timeoutMs: 5_000 };
 
@@ -61,7 +61,7 @@ export async function startAndStop({ rounds, shardsPerRound, onRound }: RoundsOp
     for (let i = 0; i < HOSTS; i++) hosts.push(await openHost(path.join(directory, `host-${i}`)));
     // One shard runs the whole time, so that connections are opened only once.
     await startShards(hosts, [1]);
-    const before = look(0);
+    const before = measureRound(0);
     const seen: Round[] = [];
     for (let number = 1; number <= rounds; number++) {
       const first = 2 + (number - 1) * shardsPerRound;
@@ -96,12 +96,12 @@ async function startShards(hosts: readonly NodeHost[], shards: readonly number[]
     await Promise.all(hosts.map(start));
     const [host] = hosts;
     if (host === undefined) return;
-    await host.waitReady(shardId, PATIENCE);
+    await host.waitReady(shardId, LONG_TIMEOUT);
     const write = async (): Promise<true | undefined> => {
       const { code } = await host.propose(noOpSession(shardId), kvPut("a", "1"), TRY).completed;
       return code === "completed" || undefined;
     };
-    await eventually(`a write on shard ${shardId}`, write, PATIENCE.timeoutMs);
+    await eventually(`a write on shard ${shardId}`, write, LONG_TIMEOUT.timeoutMs);
   });
 }
 
@@ -121,7 +121,7 @@ async function inParallel(shards: readonly number[], work: (shardId: number) => 
   const worker = async (): Promise<void> => {
     for (let shardId = queue.pop(); shardId !== undefined; shardId = queue.pop()) await work(shardId);
   };
-  await Promise.all(Array.from({ length: Math.min(AT_ONCE, shards.length) }, worker));
+  await Promise.all(Array.from({ length: Math.min(CONCURRENCY, shards.length) }, worker));
 }
 
 /**
@@ -131,7 +131,7 @@ async function inParallel(shards: readonly number[], work: (shardId: number) => 
 async function quiet(before: Round, number: number): Promise<Round> {
   const still = (): boolean | undefined => grown(before.resources, resources()).length === 0 || undefined;
   await eventually("handles and timers as before", still).catch(() => {});
-  return look(number);
+  return measureRound(number);
 }
 
 async function closedResources(initial: ReadonlyMap<string, number>): Promise<ReadonlyMap<string, number>> {
@@ -140,7 +140,7 @@ async function closedResources(initial: ReadonlyMap<string, number>): Promise<Re
   return resources();
 }
 
-function look(number: number): Round {
+function measureRound(number: number): Round {
   collectGarbage();
   return { number, heapBytes: process.memoryUsage().heapUsed, resources: resources() };
 }

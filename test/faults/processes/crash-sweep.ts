@@ -131,14 +131,14 @@ async function check(directory: string, texts: readonly string[], acknowledged: 
     // At most one append is in flight.
     assert.ok(found === acknowledged || found === acknowledged + 1, `found the state after ${found}`);
     assert.equal(db.recovery().incomplete, undefined);
-    await goOn(db, directory);
+    await checkWritable(db, directory);
   } finally {
     await db.close();
   }
 }
 
 /** The recovered log must accept appends and keep them. */
-async function goOn(db: WalLogDb, directory: string): Promise<void> {
+async function checkWritable(db: WalLogDb, directory: string): Promise<void> {
   const { present } = db.list();
   await db.append(
     present.map((key) => ({ ...key, hardState: { term: 99, vote: 1, commit: db.state(key)?.last ?? 0 } })),

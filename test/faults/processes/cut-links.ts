@@ -18,9 +18,9 @@ export interface Cut {
 const DOWN_AFTER_MS = 6_000;
 /** Long enough for a silent host to count as disconnected, and so for `recover` to take it for lost. */
 const CUT_MS = 0.8 * DOWN_AFTER_MS;
-const LOOK_MS = 200;
+const POLL_MS = 200;
 /** A call waits for an unreachable master, and for the answers of silent hosts. */
-const PATIENT = { timeoutMs: 30_000 };
+const LONG_TIMEOUT = { timeoutMs: 30_000 };
 
 /** All six links. */
 export function linksOf({ a, b, c }: Machines): [LinkEnd, LinkEnd][] {
@@ -40,7 +40,7 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
     const callers = new Callers();
     t.after(() => callers.stop());
     await callers.start(() => world.connect());
-    await callers.goOn("before the first cut");
+    await callers.awaitProgress("before the first cut");
     for (const cut of cutsOf(world)) {
       const name = [cut.from, cut.to]
         .map((end) => (end === "client" ? end : end.address))
@@ -49,7 +49,7 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
       if (cut.isOneWay) world.cutOneWay(cut.from, cut.to);
       else world.cut(cut.from, cut.to);
       const unavailable = await watch(world, cut, name);
-      await callers.goOn(`with the cut ${name}`);
+      await callers.awaitProgress(`with the cut ${name}`);
       assert.deepEqual(callers.failures.map(String), [], name);
       world.heal();
       await until(
@@ -63,7 +63,7 @@ export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines
     }
     assert.deepEqual(callers.failures.map(String), []);
     await callers.verify(() => world.connect());
-    const events = await world.admin.events(PATIENT);
+    const events = await world.admin.events(LONG_TIMEOUT);
     assert.deepEqual(
       events.filter(({ kind }) => kind === "shard.quorumLost"),
       [],
@@ -84,7 +84,7 @@ async function termsOf({ admin }: Machines): Promise<Map<number, number>> {
  */
 async function watch(world: Machines, { from, to }: Cut, name: string): Promise<ManagedShard[]> {
   const { address } = world.all.find((machine) => machine !== from && machine !== to) ?? assert.fail();
-  const admin = new MasterClient([`${address}:7401`], { tls: world.tls }, PATIENT);
+  const admin = new MasterClient([`${address}:7401`], { tls: world.tls }, LONG_TIMEOUT);
   const endMs = performance.now() + CUT_MS;
   const unavailable: ManagedShard[] = [];
   const offered: unknown[] = [];
@@ -97,7 +97,7 @@ async function watch(world: Machines, { from, to }: Cut, name: string): Promise<
       ]);
       unavailable.push(...shards.filter(({ state }) => state === "unavailable"));
       offered.push(...plan.shards);
-      await pause(LOOK_MS);
+      await pause(POLL_MS);
       const areHeard = hosts.every(({ state }) => state !== "disconnected" && state !== "down");
       return offered.length > 0 || (areHeard && performance.now() > endMs);
     });

@@ -98,7 +98,7 @@ test("P46: a leader with a hanging disk loses its leadership; when the write is 
   const strace = failWrite(cleanup, { pid: stuck.pid, ...fault });
   await hosts.leader(others);
   await writesThrough(clients, others);
-  assert.equal(stuck.stderr, "", "the others went on only after the write was overdue");
+  assert.equal(stuck.stderr, "", "the others continued only after the write was overdue");
   await eventually("the write is overdue", () => stuck.stderr.endsWith("\n") || undefined);
   assert.match(stuck.stderr, /^drumline: DL_ERR_STORAGE_FAILED: .*did not settle in time\ntry: .*\n$/);
   // The host kills itself, because an orderly exit would wait for the thread that hangs in the kernel, and keep the
@@ -169,7 +169,7 @@ test("P44: a full disk refuses writes, serves reads, and resumes when there is s
   assert.ok(hosts.process(0).isRunning);
   rmSync(ballast);
   const before = writer.acknowledged.length;
-  await eventually("writes go on", async () => ((await writer.put()) === undefined ? true : undefined));
+  await eventually("writes continue", async () => ((await writer.put()) === undefined ? true : undefined));
   for (let i = 0; i < WRITES_OF_A_PHASE; i++) assert.equal(await writer.put(), undefined);
   assert.ok(writer.acknowledged.length > before + WRITES_OF_A_PHASE);
   hosts.process(0).signal("SIGKILL");

@@ -16,8 +16,8 @@ import { type LinkEnd, type Machines, withMachines } from "../../kit/machines.js
 import {
   DISTANCE_TEST,
   farThird,
+  LONG_TIMEOUT,
   lossyRegions,
-  PATIENT,
   placesOf,
   prepareCopy,
   settle,
@@ -30,7 +30,7 @@ const OPTIONS = { tls: true, settings: RUN.settings, app: "bulk-app" };
 
 /** Fills an archive in this shard, and resolves to its key. */
 async function fillArchive(world: Machines, shardId: number, megabytes: number): Promise<string> {
-  const client = await world.connect(PATIENT);
+  const client = await world.connect(LONG_TIMEOUT);
   try {
     let key = 0;
     while ((await client.inspect("archive", `${key}`)).shardId !== shardId) key += 1;
@@ -85,7 +85,7 @@ test("each of three sites is cut off and returns, and the voters span three site
       for (const inside of world.all.filter((end) => siteOf(end) === site)) {
         for (const end of [...world.all, "client" as const]) if (siteOf(end) !== site) world.cut(inside, end);
       }
-      await callers.goOn(`without site ${site}`);
+      await callers.awaitProgress(`without site ${site}`);
       tell(`all keys served, ${callers.failures.length} calls failed`);
       await untilAll(world, `the voters leave site ${site}`, ({ voters }) => voters.every((at) => zones[at] !== site));
       tell("repaired");
@@ -131,7 +131,7 @@ test("a snapshot of 100 MB on a link of 20 Mbit/s changes no leader and fails no
     await world.setLinks(() => ({ roundTripMs: 60, megabits: 20 }));
     const callers = await startCallers(t, world);
     const terms = async () => [
-      (await world.admin.detailed.status(PATIENT)).term,
+      (await world.admin.detailed.status(LONG_TIMEOUT)).term,
       ...(await placesOf(world)).map(({ leaderTerm }) => leaderTerm),
     ];
     const [before, received, beganMs] = [await terms(), target.receivedBytes, performance.now()];

@@ -9,7 +9,7 @@ import { missing } from "../../kit/needs.js";
 import type { Machine } from "../../kit/network/machines.js";
 
 export const DISTANCE_TEST = { ...MACHINE_TEST, skip: missing("ip", "nats-server", "python3") };
-export const PATIENT = { timeoutMs: 120_000 };
+export const LONG_TIMEOUT = { timeoutMs: 120_000 };
 
 export interface Run {
   readonly settings: string;
@@ -26,13 +26,13 @@ export async function startCallers(t: TestContext, world: Machines): Promise<Cal
   const callers = new Callers();
   t.after(() => callers.stop());
   await callers.start(() => world.connect());
-  await callers.goOn("at first");
+  await callers.awaitProgress("at first");
   return callers;
 }
 
 /** The state of each shard, and the machines of its leader and voters. */
 export async function placesOf({ admin, all }: Machines) {
-  const [hosts, shards] = await Promise.all([admin.hosts(PATIENT), admin.shards(PATIENT)]);
+  const [hosts, shards] = await Promise.all([admin.hosts(LONG_TIMEOUT), admin.shards(LONG_TIMEOUT)]);
   const machinesOf = (replicas: ManagedShard["replicas"]): number[] =>
     replicas.map(({ hostId }) => {
       const host = hosts.find((one) => one.hostId === hostId);
@@ -61,8 +61,8 @@ export async function untilAll(world: Machines, what: string, test: (place: Plac
 async function layoutOf(world: Machines) {
   const { admin } = world;
   const [status, hosts, places] = await Promise.all([
-    admin.detailed.status(PATIENT),
-    admin.hosts(PATIENT),
+    admin.detailed.status(LONG_TIMEOUT),
+    admin.hosts(LONG_TIMEOUT),
     placesOf(world),
   ]);
   const { mode, shardsDegraded, shardsUnavailable, operationsOpen, stalledReplicas, networkNotes } = status;
@@ -90,19 +90,19 @@ export async function prepareCopy(world: Machines, shardId: number) {
   const places = await placesOf(world);
   const { leader = 0, voters = [] } = places.find((place) => place.shardId === shardId) ?? {};
   const host = new HostClient(`${world.machine(leader).address}:7501`, { tls: world.tls });
-  await host.requestSnapshot(shardId, { compactionOverhead: 1 }, PATIENT).finally(() => host.close());
+  await host.requestSnapshot(shardId, { compactionOverhead: 1 }, LONG_TIMEOUT).finally(() => host.close());
   const countOf = (at: number): number => places.filter((place) => place.voters.includes(at)).length;
   const [fullest = -1] = voters.filter((at) => at !== leader).sort((a, b) => countOf(b) - countOf(a));
   const source = world.machine(fullest);
   const target = world.all.find(({ at }) => !voters.includes(at)) ?? assert.fail();
   const move = async (onBegun?: () => void): Promise<void> => {
-    const order = { from: `${source.address}:7500`, to: `${target.address}:7500`, ...PATIENT };
+    const request = { from: `${source.address}:7500`, to: `${target.address}:7500`, ...LONG_TIMEOUT };
     // A host keeps the data of a former replica for up to a minute.
     const { operationId } = await until("the move is accepted", () =>
-      pause(1_000).then(() => world.admin.moveReplica(shardId, order)),
+      pause(1_000).then(() => world.admin.moveReplica(shardId, request)),
     );
     onBegun?.();
-    await world.admin.waitForOperation(operationId, PATIENT);
+    await world.admin.waitForOperation(operationId, LONG_TIMEOUT);
   };
   return { target, move };
 }
@@ -119,7 +119,7 @@ export function lossyRegions(t: TestContext, run: Run): Promise<void> {
     assert.deepEqual(callers.failures.map(String), []);
     await world.c.lose();
     await untilAll(world, "the replicas are repaired", ({ voters }) => voters.sort().join() === "0,1,3");
-    await callers.goOn("after the repair");
+    await callers.awaitProgress("after the repair");
     await callers.verify(() => world.connect());
   });
 }
@@ -130,7 +130,7 @@ export function farThird(t: TestContext, run: Run, more?: (world: Machines) => P
     const far: Machine = world.c;
     await world.setLinks((...ends) => ({ roundTripMs: ends.includes(far) ? 80 : 2 }));
     await world.found(run.shards);
-    await world.admin.changeKeyspace("main", { place: ["leader=zone=near"], ...PATIENT });
+    await world.admin.changeKeyspace("main", { place: ["leader=zone=near"], ...LONG_TIMEOUT });
     const callers = await startCallers(t, world);
     await untilAll(world, "the leaders are near", ({ leader }) => leader !== far.at);
     await settle(world, run);
@@ -138,7 +138,7 @@ export function farThird(t: TestContext, run: Run, more?: (world: Machines) => P
     await more?.(world);
     // A command that waited for the far machine would now fail.
     for (const end of [world.a, world.b, "client"] as const) world.cut(end, far);
-    await callers.goOn("without the far machine");
+    await callers.awaitProgress("without the far machine");
     assert.deepEqual(callers.failures.map(String), []);
     await callers.verify(() => world.connect());
   });

@@ -30,9 +30,9 @@ function explained(t: TestContext, work: (world: Machines) => Promise<void>): Pr
   return withMachines(t, { count: 4, tls: true, settings: "# Short, for a test.\ndownAfter: 5s\nrttMs: 100\n" }, work);
 }
 
-/** Repeats an order whose outcome is unknown, as it is while the masters elect a leader. */
-function decided(order: () => Promise<unknown>): Promise<boolean> {
-  return until("the masters accept an order", () => order().then(() => true));
+/** Repeats an admin request whose outcome is unknown, as it is while the masters elect a leader. */
+function decided(request: () => Promise<unknown>): Promise<boolean> {
+  return until("the masters accept a request", () => request().then(() => true));
 }
 
 async function rolesOf(admin: MasterClient): Promise<string> {
@@ -54,9 +54,9 @@ function signalMaster(machine: Machine, signal: NodeJS.Signals): void {
   process.kill(pid, signal);
 }
 
-/** Kills the order as soon as it has replaced this file. */
-async function interrupt(machine: Machine, order: string, file: string): Promise<void> {
-  const command = machine.open(order);
+/** Kills the command as soon as it has replaced this file. */
+async function interrupt(machine: Machine, line: string, file: string): Promise<void> {
+  const command = machine.open(line);
   const watcher = watch(machine.data, (_, name) => name === file && command.signal("SIGKILL"));
   await command.exited;
   watcher.close();
@@ -67,7 +67,7 @@ async function growThroughCrashes({ a, b, c, admin }: Machines, callers: Callers
   await a.says(/no host is up on/);
   await decided(() => admin.pauseScheduler());
   await restart(a);
-  await callers.goOn("on the first machine alone");
+  await callers.awaitProgress("on the first machine alone");
 
   b.serve();
   await b.says(WAITS);
@@ -102,16 +102,16 @@ test("one process grows to three machines through crashes, and then loses the fi
     const alone = `serve ./app.mjs --data ./data --host ${a.address} --shards ${SHARDS}`;
     a.open(alone);
     await callers.start(() => connect(`${a.address}:7501`));
-    await callers.goOn("in one process");
+    await callers.awaitProgress("in one process");
     assert.equal(typed("certificates"), "certificates certs a b c", "the kit makes them as the page does");
-    const order = typed("cluster grow").replace("a,b,c", masters);
-    assert.match((await a.run(order)).stderr, /DL_ERR_DIRECTORY_LOCKED.*stop it first/);
+    const growLine = typed("cluster grow").replace("a,b,c", masters);
+    assert.match((await a.run(growLine)).stderr, /DL_ERR_DIRECTORY_LOCKED.*stop it first/);
     await a.crash();
     await callers.stop();
 
-    await interrupt(a, order, "growth.json");
-    await interrupt(a, order, "serve.json");
-    await a.succeeds(order);
+    await interrupt(a, growLine, "growth.json");
+    await interrupt(a, growLine, "serve.json");
+    await a.succeeds(growLine);
     world.shareSettings();
     cpSync(a.data, b.data, { recursive: true, filter: (path) => !path.endsWith(".sock") });
     b.serve();
@@ -132,7 +132,7 @@ test("one process grows to three machines through crashes, and then loses the fi
     assert.ok(!existsSync(join(a.data, "growth.json")));
 
     await a.lose();
-    await callers.goOn("without the first machine");
+    await callers.awaitProgress("without the first machine");
     await decided(() => admin.changeKeyspace("main", { place: ["vary=machine"] }));
     await callers.verify(all);
 
@@ -174,7 +174,7 @@ test("empty machines wait; cluster found creates the deployment, and only once",
     d.serve();
     const fourth = () => connect(`${d.address}:7511`, { tls, timeoutMs: 3_000 });
     await callers.start(fourth);
-    await callers.goOn("through a machine without a master");
+    await callers.awaitProgress("through a machine without a master");
     assert.deepEqual([d.children("master-program"), d.children("nats-server")], [[], []]);
 
     await a.lose();

@@ -1,7 +1,7 @@
 /**
  * One NodeHost in a separate process that a test can isolate, freeze, starve and kill. It serves gRPC and the app kv,
- * and restarts the replicas in its directory at once. It ends when its IPC channel closes. If the log cannot be written
- * it prints one line and exits with code 70, as the nodehost command does.
+ * and restarts the replicas in its directory immediately. It ends when its IPC channel closes. If the log cannot be
+ * written it prints one line and exits with code 70, as the nodehost command does.
  *
  *   node host-process.js '<HostSettings as JSON>'
  */

@@ -17,7 +17,7 @@ const HOSTS = 3;
 const RTT_MS = 40;
 /** Time without operations on a key before its last reads. */
 const REST_MS = 20_000;
-const LOOK_MS = 200;
+const POLL_MS = 200;
 /** A violation is reported with the faults from this long before the first operation of its key. */
 const FAULTS_BEFORE_MS = 10_000;
 
@@ -79,7 +79,7 @@ export async function runLinear(options: RunOptions): Promise<RunReport> {
     const endMs = startMs + minutes * 60_000;
     while (performance.now() < endMs && load.wrong === undefined) {
       await load.checkRested();
-      await pause(LOOK_MS);
+      await pause(POLL_MS);
     }
     await faults.stop();
     await load.stop();

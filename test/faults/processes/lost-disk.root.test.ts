@@ -34,7 +34,7 @@ test("the machine gets its master and its replicas back, and no alert stays on",
     const callers = new Callers();
     t.after(() => callers.stop());
     await callers.start(() => world.connect());
-    await callers.goOn("on three machines");
+    await callers.awaitProgress("on three machines");
 
     await a.lose();
     a.serve();
@@ -55,7 +55,7 @@ test("the machine gets its master and its replicas back, and no alert stays on",
     assert.equal(await ask(`${a.address}:7400`), undefined, "an application cannot have a master replaced");
 
     await b.crash();
-    await callers.goOn("without another machine");
+    await callers.awaitProgress("without another machine");
     await until("the masters have a leader", () => admin.hosts());
     await callers.verify(() => world.connect());
   }),

@@ -142,7 +142,7 @@ async function isolated(scene: Scene, what: string, cut: (leader: number, other:
   net.heal();
   await writesThrough(scene, HOSTS);
   const times = [steppedDownMs, electedMs, resumedMs].map((ms) => ms.toFixed(0)).join(", ");
-  t.diagnostic(`${what}: leader stepped down, other elected, writes went on after ${times} ms`);
+  t.diagnostic(`${what}: leader stepped down, other elected, writes continued after ${times} ms`);
   return leader;
 }
 

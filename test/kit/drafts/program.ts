@@ -68,7 +68,7 @@ const UNSTORABLE: readonly (() => unknown)[] = [
 export class Command {
   /** What the command has observed. */
   readonly seen: unknown[] = [];
-  /** It did something that a draft may refuse at once, although a later step might have undone it. */
+  /** It did something that a draft may refuse immediately, although a later step might have undone it. */
   isDoubtful = false;
   /** It did something that is too costly for the plain value, and that a draft must refuse. */
   isHuge = false;

@@ -114,7 +114,7 @@ test("known cases: stale reads, real-time order, invented values", () => {
     "read from the future",
   );
   const newThenOld = [op(2, GET, got("a"), [1, 2]), op(3, GET, got(null), [3, 4])];
-  assert.equal(verdict([write, ...newThenOld]), "violation", "new, then old, while the write is under way");
+  assert.equal(verdict([write, ...newThenOld]), "violation", "new, then old, while the write is in flight");
   const lostUpdate = [op(1, put("a"), OK, [0, 1]), op(2, put("b"), OK, [2, 3]), op(3, GET, got("a"), [4, 5])];
   assert.equal(verdict(lostUpdate), "violation", "an overwritten value comes back");
   assert.equal(verdict([]), "linearizable");

@@ -78,7 +78,7 @@ export class Machine {
     return stdout;
   }
 
-  /** Waits until the running command has printed this. Fails at once if it ends without. */
+  /** Waits until the running command has printed this. Fails immediately if it ends without. */
   async says(pattern: RegExp): Promise<void> {
     const command = this.#commands.at(-1);
     const isOver = (): boolean => command === undefined || !command.running || pattern.test(command.output);

@@ -132,12 +132,12 @@ export function checkInvariants(raft: Raft, previous?: Inspection): Inspection {
 }
 
 function checkRest(now: Inspection, who: string): void {
-  assert(now.role === "leader" || now.role === "follower", `R21 ${who}: a ${now.role} at rest`);
-  assert(now.commit === now.last, `R21 ${who}: at rest with commit ${now.commit}, last ${now.last}`);
-  assert(now.durable === now.last, `R21 ${who}: at rest with durable ${now.durable}, last ${now.last}`);
-  assert(now.durableTerm === now.term, `R21 ${who}: at rest in a term that is not durable`);
-  assert(now.leaderId !== 0 && now.transferTarget === 0, `R21 ${who}: at rest without a leader, or handing over`);
-  assert(now.pendingConfigs.length === 0 && !now.restoring, `R21 ${who}: at rest with something to apply`);
+  assert(now.role === "leader" || now.role === "follower", `R21 ${who}: a ${now.role} is quiescent`);
+  assert(now.commit === now.last, `R21 ${who}: quiescent with commit ${now.commit}, last ${now.last}`);
+  assert(now.durable === now.last, `R21 ${who}: quiescent with durable ${now.durable}, last ${now.last}`);
+  assert(now.durableTerm === now.term, `R21 ${who}: quiescent in a term that is not durable`);
+  assert(now.leaderId !== 0 && now.transferTarget === 0, `R21 ${who}: quiescent without a leader, or handing over`);
+  assert(now.pendingConfigs.length === 0 && !now.restoring, `R21 ${who}: quiescent with something to apply`);
 }
 
 function checkLeader(now: Inspection, who: string): void {

@@ -296,7 +296,7 @@ export class Net {
       for (const m of batch) this.deliver(m);
       if (!moved && batch.length === 0) return;
     }
-    assert(false, "the network never comes to rest");
+    assert(false, "the network never becomes idle");
   }
 
   elapse(ms: number, stepMs = 10): void {

@@ -9,7 +9,7 @@ import { firstSlotOf, slotOf } from "../../../../shared/codec/slots.js";
 import { isOpError } from "../../../../shared/errors.js";
 import { generator } from "../../../kit/linearizability/generate.js";
 import type { Account, Books, Order } from "./accounts.js";
-import { patiently, SHARDS } from "./deployment.js";
+import { pollUntil, SHARDS } from "./deployment.js";
 
 const PAUSE_MS = 1_200;
 const RUSH_PAUSE_MS = 150;
@@ -104,8 +104,8 @@ export class Bank {
   /** Resolves when each account has made a new transfer and run an alarm, and all messages sent so far have arrived. */
   async proveProgress(): Promise<void> {
     const before = this.bounds();
-    await Promise.all(KEYS.map((key) => patiently(`${key} sets an alarm`, () => this.#remind(key))));
-    await patiently("each account makes a transfer", async () => {
+    await Promise.all(KEYS.map((key) => pollUntil(`${key} sets an alarm`, () => this.#remind(key))));
+    await pollUntil("each account makes a transfer", async () => {
       const waiting = KEYS.filter((key) => {
         const { acknowledged, large } = this.#teller(key);
         return large > 0 || acknowledged === before.get(key)?.min;
@@ -114,8 +114,8 @@ export class Bank {
       return true;
     });
     this.check();
-    const senders = await patiently("the accounts answer", () => readBooks(this.#client));
-    const books = await patiently("alarms run and messages arrive", async () => {
+    const senders = await pollUntil("the accounts answer", () => readBooks(this.#client));
+    const books = await pollUntil("alarms run and messages arrive", async () => {
       const now = await readBooks(this.#client);
       const ringing = [...now].filter(([, { alarmIsSet }]) => alarmIsSet).map(([key]) => `the alarm of ${key}`);
       assert.deepEqual([...ringing, ...unequal(senders, now, (sent, got) => got < sent)], []);
@@ -189,7 +189,7 @@ function assertNoViolations(books: ReadonlyMap<string, Books>): void {
 
 /** Checks accounts that have no clients at work: all money is there, and each has made as many transfers as it should. */
 export async function audit(client: ObjectClient, bounds: Bounds): Promise<ReadonlyMap<string, Books>> {
-  const books = await patiently("every message arrives once", async () => {
+  const books = await pollUntil("every message arrives once", async () => {
     const now = await readBooks(client);
     const isViolated = [...now.values()].some(({ violations }) => violations.length > 0);
     if (!isViolated)

@@ -24,7 +24,7 @@ export const KEYSPACE = "bank";
 export const SHARDS = 6;
 const HOSTS = 3;
 /** Only ends a run that is broken. */
-export const PATIENCE_MS = 120_000;
+export const MAX_WAIT_MS = 120_000;
 
 export interface Member {
   readonly name: string;
@@ -91,7 +91,7 @@ export class ChaosDeployment {
       );
       return `host-${at + 1}: heap ${heapMiB} MiB, disk ${diskMiB} MiB, ${read("process_open_fds")} open handles`;
     };
-    return await patiently("the hosts are measured", () => Promise.all(this.#hostPorts.map(lineOf)));
+    return await pollUntil("the hosts are measured", () => Promise.all(this.#hostPorts.map(lineOf)));
   }
 
   get admin(): MasterClient {
@@ -101,10 +101,10 @@ export class ChaosDeployment {
   async create(): Promise<void> {
     const ports = await this.#configure(3);
     const admin = await this.#startAll(ports);
-    await patiently("all hosts are up", async () => (await admin.status()).hosts.up === HOSTS);
-    await patiently("a keyspace", () => admin.createKeyspace(KEYSPACE, { app: "accounts", shards: SHARDS, voters: 3 }));
-    await admin.waitForKeyspace(KEYSPACE, { timeoutMs: PATIENCE_MS });
-    await patiently(
+    await pollUntil("all hosts are up", async () => (await admin.status()).hosts.up === HOSTS);
+    await pollUntil("a keyspace", () => admin.createKeyspace(KEYSPACE, { app: "accounts", shards: SHARDS, voters: 3 }));
+    await admin.waitForKeyspace(KEYSPACE, { timeoutMs: MAX_WAIT_MS });
+    await pollUntil(
       "the feature level of this version",
       async () => (await admin.status()).featureLevel === FEATURE_LEVEL,
     );
@@ -116,22 +116,22 @@ export class ChaosDeployment {
     const master = ["--data", "master-1", "--ports", String(ports[0])];
     await this.command("master", "recover", "--from", join(backup, "shard-0"), ...master, "--yes");
     const admin = await this.#startAll(ports);
-    const lost = await patiently("the new hosts are up", async () => {
+    const lost = await pollUntil("the new hosts are up", async () => {
       const hosts = await admin.hosts();
       const old = hosts.filter(({ apiAddress }) => !this.#apiAddresses().includes(apiAddress));
       return hosts.length - old.length === HOSTS ? old.map(({ hostId }) => hostId) : undefined;
     });
-    await patiently("the loss is acknowledged", () => this.command("host", "acknowledge", ...lost));
+    await pollUntil("the loss is acknowledged", () => this.command("host", "acknowledge", ...lost));
     const confirm = ["master", "recover", "--confirm", "--deployment", String(DEPLOYMENT)];
-    await patiently("the masters are confirmed", () => this.command(...confirm));
+    await pollUntil("the masters are confirmed", () => this.command(...confirm));
     const { shards: ranges, retiredShards = [] } = await admin.keyspace(KEYSPACE);
     const shards = [...ranges.map(({ shardId }) => shardId), ...retiredShards];
-    return await patiently("the restore begins", () => admin.restoreShards({ from: backup, shards }));
+    return await pollUntil("the restore begins", () => admin.restoreShards({ from: backup, shards }));
   }
 
   /** Without `timeoutMs` the client has the default time limit. */
   async connect(options: { readonly timeoutMs?: number } = {}): Promise<ObjectClient> {
-    const client = await patiently("a connection", () => connect(this.#apiAddresses(), options));
+    const client = await pollUntil("a connection", () => connect(this.#apiAddresses(), options));
     this.#clients.push(client);
     return client;
   }
@@ -160,7 +160,7 @@ export class ChaosDeployment {
 
   /** Resolves when every process runs and is ready. */
   async ready(): Promise<void> {
-    await patiently("all processes run", async () => {
+    await pollUntil("all processes run", async () => {
       await Promise.all(this.#all.map(({ process }) => process.ready()));
       return this.#all.every(({ process }) => process.running);
     });
@@ -239,7 +239,7 @@ export class ChaosDeployment {
 }
 
 /** Like `eventually`, but slowly enough to leave the processor to the deployment. */
-export function patiently<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
+export function pollUntil<T>(what: string, probe: () => Promise<T | undefined>): Promise<T> {
   const slowly = async (): Promise<T | undefined> => {
     const [result] = await Promise.allSettled([probe()]);
     if (result.status === "fulfilled" && result.value !== undefined && result.value !== false) return result.value;
@@ -247,5 +247,5 @@ export function patiently<T>(what: string, probe: () => Promise<T | undefined>):
     if (result.status === "rejected") throw result.reason;
     return undefined;
   };
-  return eventually(what, slowly, PATIENCE_MS);
+  return eventually(what, slowly, MAX_WAIT_MS);
 }

@@ -5,15 +5,15 @@
 import { readFileSync } from "node:fs";
 import { LIMITS } from "../../../../shared/limits.js";
 
-const LOOK_MS = 200;
+const POLL_MS = 200;
 
 Object.assign(LIMITS, { objectCommandMs: 2_000 });
 
 const { now } = Date;
 let offsetMs = 0;
-const look = (): void => {
+const readOffset = (): void => {
   offsetMs = Number(readFileSync("clock", "utf8"));
 };
-look();
-setInterval(look, LOOK_MS).unref();
+readOffset();
+setInterval(readOffset, POLL_MS).unref();
 Date.now = () => now() + offsetMs;

@@ -15,7 +15,7 @@ import { errorText } from "../../../../shared/errors.js";
 import { generator } from "../../../kit/linearizability/generate.js";
 import type { Account, Bug } from "./accounts.js";
 import { audit, Bank, type Bounds, KEYS, keyIn } from "./bank.js";
-import { ChaosDeployment, KEYSPACE, type Member, PATIENCE_MS, patiently, SHARDS } from "./deployment.js";
+import { ChaosDeployment, KEYSPACE, MAX_WAIT_MS, type Member, pollUntil, SHARDS } from "./deployment.js";
 
 export interface ObjectsOptions {
   readonly minutes: number;
@@ -73,7 +73,7 @@ export async function runObjects(options: ObjectsOptions): Promise<ObjectsReport
     options,
     deployment,
     await deployment.connect(),
-    await deployment.connect({ timeoutMs: PATIENCE_MS }),
+    await deployment.connect({ timeoutMs: MAX_WAIT_MS }),
   );
   try {
     return await run.run();
@@ -90,7 +90,7 @@ class Run {
   readonly #deployment: ChaosDeployment;
   readonly #client: ObjectClient;
   /** For the calls that plant a task, which must neither fail nor be made twice. */
-  readonly #patient: ObjectClient;
+  readonly #longTimeoutClient: ObjectClient;
   readonly #bank: Bank;
   readonly #random: () => number;
   readonly #counts = new Map<string, number>();
@@ -103,8 +103,13 @@ class Run {
   /** Number of ended processes that a fault explains. */
   #explained = 0;
 
-  constructor(options: ObjectsOptions, deployment: ChaosDeployment, client: ObjectClient, patient: ObjectClient) {
-    this.#patient = patient;
+  constructor(
+    options: ObjectsOptions,
+    deployment: ChaosDeployment,
+    client: ObjectClient,
+    longTimeoutClient: ObjectClient,
+  ) {
+    this.#longTimeoutClient = longTimeoutClient;
     this.#options = options;
     this.#deployment = deployment;
     this.#client = client;
@@ -180,7 +185,7 @@ class Run {
   async #plant(bug: Bug, place: Place, count: number): Promise<void> {
     const shard = this.#int(SHARDS);
     const key = keyIn(shard, `${bug}-${place}-${count}`);
-    const account = (name: string, client = this.#patient) => client.object<typeof Account>("account", name);
+    const account = (name: string, client = this.#longTimeoutClient) => client.object<typeof Account>("account", name);
     await this.#removeBug(`${bug} in ${place}`);
     this.#planted.set(`${bug} in ${place}`, key);
     this.#say(`${bug} in ${place} of ${key}`);
@@ -199,7 +204,7 @@ class Run {
       await account(keyIn((shard + 1) % SHARDS, "sender"))
         .sendBug(key, bug)
         .catch(unknownIsFine);
-    await patiently(`the ${place} of ${key} has run, or the status shows that it fails`, async () => {
+    await pollUntil(`the ${place} of ${key} has run, or the status shows that it fails`, async () => {
       if ((await this.#client.status()).some(({ failing }) => failing.some((task) => task.key === key))) return true;
       const { bug: stored, alarmIsSet, got } = await account(key).books();
       return place === "alarm" ? stored === bug && !alarmIsSet : Object.keys(got).length > 0;
@@ -208,7 +213,7 @@ class Run {
 
   async #removeBug(kind: string): Promise<void> {
     const key = this.#planted.get(kind);
-    if (key !== undefined) await patiently(`${key} is removed`, () => this.#client.remove({ type: "account", key }));
+    if (key !== undefined) await pollUntil(`${key} is removed`, () => this.#client.remove({ type: "account", key }));
     this.#planted.delete(kind);
   }
 
@@ -220,7 +225,7 @@ class Run {
       this.#say(`roll back to version ${this.#version - 1}`);
       this.#bank.isRolledBack = true;
       await this.#deployment.deploy(this.#version - 1);
-      await patiently("accounts are refused", async () => (await this.#client.status()).some(({ newer }) => newer));
+      await pollUntil("accounts are refused", async () => (await this.#client.status()).some(({ newer }) => newer));
     }
     this.#say(`release version ${++this.#version}`);
     await this.#deployment.deploy(this.#version);
@@ -251,14 +256,14 @@ class Run {
       await Promise.all([this.#bank.proveProgress(), pause(5_000)]);
       deployment.setClocks(0);
     } else if (kind === "split") {
-      await patiently("a split succeeds", async () => await this.#endOf(await this.#beginSplit()));
+      await pollUntil("a split succeeds", async () => await this.#endOf(await this.#beginSplit()));
     } else if (kind === "kill in a split") {
       await this.#killInSplit(forMs);
     } else if (kind === "release" || kind === "rollback") {
       await this.#release(kind === "rollback");
     } else if (kind === "backup") {
       this.#say("backup");
-      await patiently("a backup succeeds", () => this.#backUp());
+      await pollUntil("a backup succeeds", () => this.#backUp());
     } else {
       const member = this.#one([...deployment.hosts, ...deployment.masters]);
       const afterMs = 500 + this.#int(1_000);
@@ -283,7 +288,7 @@ class Run {
 
   /** Resolves to true if the shard was split, and to false if its split was aborted. */
   async #endOf(shardId: number): Promise<boolean> {
-    const { retiredShards = [], shards } = await patiently("the split ends", async () => {
+    const { retiredShards = [], shards } = await pollUntil("the split ends", async () => {
       const keyspace = await this.#deployment.admin.keyspace(KEYSPACE);
       return keyspace.splitOperationId === undefined ? keyspace : undefined;
     });
@@ -297,7 +302,7 @@ class Run {
     const deployment = this.#deployment;
     const member = this.#one([...deployment.hosts, ...deployment.masters]);
     const afterMs = this.#int(SPLIT_MS);
-    const shardId = await patiently("a split begins", () => this.#beginSplit());
+    const shardId = await pollUntil("a split begins", () => this.#beginSplit());
     this.#say(`kill ${member.name} after ${afterMs} ms, down for ${forMs} ms`);
     await pause(afterMs);
     await deployment.kill(member, forMs);
