@@ -175,8 +175,8 @@ describe("drumline: usage errors", () => {
 
   it("unreachable masters exit with 3", async (t) => {
     const command = oneProcess(t, await tempDir());
-    const orders = ["shard create --app kv", "kv put 1 key value", "master add 127.0.0.1:1 --yes"];
-    const calls = ["status", "host list", "shard list", ...orders];
+    const changes = ["shard create --app kv", "kv put 1 key value", "master add 127.0.0.1:1 --yes"];
+    const calls = ["status", "host list", "shard list", ...changes];
     const ended = await Promise.all(calls.map((args) => command(["--master", "127.0.0.1:1", ...args.split(" ")])));
     for (const one of ended) assertFails(one, 3, /DL_ERR_UNREACHABLE.*127\.0\.0\.1:1/);
     assertFails(await command(["kv", "get", "1", "key", "--api", "127.0.0.1:1", "--timeout", "1s"]), 3, /UNREACHABLE/);

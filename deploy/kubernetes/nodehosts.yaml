@@ -137,7 +137,7 @@ spec:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
             timeoutSeconds: 3
-          # Nodes go on sending connections of drumline-objects to a pod for a moment after it was told to end.
+          # Nodes keep sending connections of drumline-objects to a pod for a moment after it was told to end.
           lifecycle:
             preStop:
               exec: { command: ["sleep", "10"] }

@@ -67,7 +67,7 @@ spec:
                 - { name: scratch, mountPath: /scratch, readOnly: true }
                 - { name: rclone, mountPath: /etc/rclone, readOnly: true }
           volumes:
-            # The node needs room for a backup and its archive.
+            # The node needs free space for a backup and its archive.
             - name: scratch
               emptyDir: {}
             - name: config

@@ -142,9 +142,9 @@ function updateCapacityMetrics(
   const disks = metrics.gauge("drumline_master_disks_nearly_full", "Hosts whose disk is nearly full, or full");
   const help = "1 if there is too little disk space or heap for a repair, now or after the loss of one machine";
   const short = metrics.gauge("drumline_master_room_short", help);
-  const show = (room?: CapacityNotes): void => {
-    disks.set(room?.disk.nearlyFull ?? 0);
-    short.set(Number(room !== undefined && (room.disk.isShort || room.heap.isShort)));
+  const show = (capacity?: CapacityNotes): void => {
+    disks.set(capacity?.disk.nearlyFull ?? 0);
+    short.set(Number(capacity !== undefined && (capacity.disk.isShort || capacity.heap.isShort)));
   };
   if (leading === undefined) {
     scrapes.forecastDueMs = 0;

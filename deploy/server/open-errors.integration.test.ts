@@ -20,14 +20,14 @@ function fail(): never {
   throw BUG;
 }
 
-function look(where: string): true {
+function recordContext(where: string): true {
   contexts.set(where, contexts.get(where) ?? request.getStore());
   return true;
 }
 
 const Job = defineObject("job", {
   initial: () => ({}),
-  authorize: () => look("authorize"),
+  authorize: () => recordContext("authorize"),
   commands: {
     fail,
     unreadable(): void {
@@ -41,10 +41,10 @@ const Job = defineObject("job", {
     },
     go({ start }, name: string): void {
       start(name as "lost");
-      look("command");
+      recordContext("command");
     },
   },
-  queries: { broken: fail, look: () => look("query") },
+  queries: { broken: fail, look: () => recordContext("query") },
   effects: {
     lost: { attempts: 1, run: fail },
     declined: { run: () => Promise.reject(new Refusal("no")), failed() {} },
@@ -57,11 +57,11 @@ const Job = defineObject("job", {
     },
     looks: {
       run() {
-        look("effect");
+        recordContext("effect");
         request.enterWith("an earlier effect");
       },
       done() {
-        look("done");
+        recordContext("done");
       },
     },
   },
@@ -140,7 +140,7 @@ test("an effect that was given up is listed after a restart, until it is cleared
 
 test("no code of objects runs in the context of the request that has opened the deployment, or of another", async (t) => {
   contexts.clear();
-  const { job, idle } = await request.run("opener", () => opened(t, { onError: () => look("onError") }));
+  const { job, idle } = await request.run("opener", () => opened(t, { onError: () => recordContext("onError") }));
   for (const name of ["looks", "looks", "lost"]) await request.run("caller", () => job.go(name)).then(idle);
   await request.run("caller", () => job.look());
   const places = ["authorize", "command", "effect", "done", "onError", "query"];

@@ -108,12 +108,12 @@ test("a directory cannot be opened twice, also after it has moved, and a restart
 });
 
 test("automatic shards begin with one, can be turned on later, and do not override a number that an operator has set", async (t) => {
-  const start = async (data: string, order?: { readonly shards: number }) => {
+  const start = async (data: string, change?: { readonly shards: number }) => {
     const lines: string[] = [];
     const drumline = await opened(t, data, { shards: "auto", logger: recording(lines) });
     const admin = adminOf(t, masterSocketOf(data));
     const { shards, wantedShards } = await admin.keyspace("main");
-    if (order !== undefined) await admin.changeKeyspace("main", order);
+    if (change !== undefined) await admin.changeKeyspace("main", change);
     await drumline.close();
     return [shards.length, wantedShards, ...lines.filter((line) => line.startsWith("shards is"))];
   };

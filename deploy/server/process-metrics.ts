@@ -1,4 +1,4 @@
-/** The metrics of a server process. prom-client only measures Node itself: heap, event loop, processor time. */
+/** The metrics of a server process. prom-client only measures Node itself: heap, event loop, CPU time. */
 import { collectDefaultMetrics, Gauge, Registry } from "prom-client";
 import { TextMetrics } from "../../shared/env/text-metrics.js";
 

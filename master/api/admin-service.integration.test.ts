@@ -46,7 +46,7 @@ describe("admin service", () => {
       const host = hosts.find((h) => h.hostId === lostId);
       return host?.state === "down" && host.reason?.includes("leaders cannot reach it");
     });
-    await eventually("every shard is at strength on the other hosts", async () => {
+    await eventually("every shard is fully replicated on the other hosts", async () => {
       const all = (await d.call(MASTER_SERVICE.listShards, {})).shards;
       return all.every((s) => s.state === "healthy" && s.replicas?.every((r) => r.running && r.hostId !== lostId));
     });
@@ -84,7 +84,7 @@ describe("admin service", () => {
     });
     const leaderId = await d.leaderId();
     await d.closeMaster(leaderId);
-    await eventually("every shard is at strength again", async () => {
+    await eventually("every shard is fully replicated again", async () => {
       const all = (await d.call(MASTER_SERVICE.listShards, {})).shards;
       return all.every((s) => s.state === "healthy" && s.replicas?.every((r) => r.running && r.hostId !== lostId));
     });

@@ -43,5 +43,5 @@ test("adopts a shard with its members, refuses outdated changes, and moves it of
   await eventually("it has left", left, 60_000);
   assert.equal(await d.get(SHARD, "key"), "value");
   const { shardIds } = await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "next" });
-  assert.deepEqual([...shardIds], [SHARD + 1], "ids go on above it");
+  assert.deepEqual([...shardIds], [SHARD + 1], "ids continue above it");
 });

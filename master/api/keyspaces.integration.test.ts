@@ -6,17 +6,17 @@ import { SLOTS } from "../../shared/codec/slots.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const TIMEOUT = { timeoutMs: HANG_MS };
 
 test("a keyspace gets its shards, clients learn its slots from any host, and it is deleted with them", async (t) => {
   const deployment = await Deployment.open(t, 3);
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => masters.close());
-  const request = { app: "kv", shards: 4, ...PATIENT };
+  const request = { app: "kv", shards: 4, ...TIMEOUT };
   await eventually("all masters know keyspaces", async () => {
-    return (await masters.status(PATIENT)).featureLevel >= 2 && (await masters.createKeyspace("accounts", request));
+    return (await masters.status(TIMEOUT)).featureLevel >= 2 && (await masters.createKeyspace("accounts", request));
   });
-  const { shards } = await masters.waitForKeyspace("accounts", PATIENT);
+  const { shards } = await masters.waitForKeyspace("accounts", TIMEOUT);
   assert.deepEqual(
     shards.map(({ firstSlot, lastSlot }) => [firstSlot, lastSlot]),
     [0, 1, 2, 3].map((i) => [(i * SLOTS) / 4, ((i + 1) * SLOTS) / 4 - 1]),
@@ -25,9 +25,9 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   await assert.rejects(masters.createKeyspace("accounts", { ...request, shards: 5 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
   await assert.rejects(masters.createKeyspace("b", { ...request, app: "x" }), codeIs("DL_ERR_APP_UNKNOWN"));
   await assert.rejects(masters.createKeyspace("", request), codeIs("DL_ERR_INVALID_ARGUMENT", /name is ""/));
-  await assert.rejects(masters.keyspace("b", PATIENT), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"b"/));
+  await assert.rejects(masters.keyspace("b", TIMEOUT), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"b"/));
 
-  const registry = await ShardRegistry.open([deployment.hosts.get(1)?.apiAddress ?? ""], {}, PATIENT);
+  const registry = await ShardRegistry.open([deployment.hosts.get(1)?.apiAddress ?? ""], {}, TIMEOUT);
   t.after(() => registry.close());
   await eventually("the registry has the slots", () => {
     const known = [...registry.shards.values()].flatMap(({ shardId, slots }) => (slots ? [[shardId, slots]] : []));
@@ -38,25 +38,25 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
     assert.deepEqual(slotsOf(shardId), { keyspace: "accounts", firstSlot, lastSlot });
   }
 
-  const wanted = async () => (await masters.shards(PATIENT)).map(({ voters, placement }) => [voters, placement]);
-  const change = (options: object) => masters.changeKeyspace("accounts", { ...options, ...PATIENT });
-  await eventually("all hosts know the change", async () => (await masters.status(PATIENT)).featureLevel >= 3);
+  const wanted = async () => (await masters.shards(TIMEOUT)).map(({ voters, placement }) => [voters, placement]);
+  const change = (options: object) => masters.changeKeyspace("accounts", { ...options, ...TIMEOUT });
+  await eventually("all hosts know the change", async () => (await masters.status(TIMEOUT)).featureLevel >= 3);
   await assert.rejects(change({ voters: 5 }), codeIs("DL_ERR_UNSAFE", /nothing was changed: shard 1: .*; and 1 more/));
   await assert.rejects(change({}), codeIs("DL_ERR_INVALID_ARGUMENT", /no change was specified/));
   await assert.rejects(change({ place: ["far"] }), codeIs("DL_ERR_INVALID_ARGUMENT", /rule "far"/));
-  await assert.rejects(masters.changeKeyspace("b", { voters: 1, ...PATIENT }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND"));
+  await assert.rejects(masters.changeKeyspace("b", { voters: 1, ...TIMEOUT }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND"));
   assert.match((await change({ voters: 1, dryRun: true })).join("\n"), /shard 4: 2 of 3 members of role voter leave/);
   assert.deepEqual(await wanted(), new Array(4).fill([3, []]));
   await change({ place: ["vary=zone"] });
   assert.deepEqual(await wanted(), new Array(4).fill([3, ["vary=zone"]]));
-  assert.deepEqual((await masters.keyspace("accounts", PATIENT)).placement, ["vary=zone"]);
+  assert.deepEqual((await masters.keyspace("accounts", TIMEOUT)).placement, ["vary=zone"]);
 
   const [first = 0] = shards.map(({ shardId }) => shardId);
-  await assert.rejects(masters.deleteShard(first, PATIENT), codeIs("DL_ERR_REJECTED", /keyspace accounts/));
-  const existing = { app: request.app, existingShards: [first], nonVoters: 1, ...PATIENT };
+  await assert.rejects(masters.deleteShard(first, TIMEOUT), codeIs("DL_ERR_REJECTED", /keyspace accounts/));
+  const existing = { app: request.app, existingShards: [first], nonVoters: 1, ...TIMEOUT };
   await assert.rejects(masters.createKeyspace("b", existing), /nonVotings is 1, but shard \d+ has 0/);
-  assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, dryRun: true, ...PATIENT }), false);
-  assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, ...PATIENT }), true);
-  assert.deepEqual(await masters.keyspaces(PATIENT), []);
-  assert.equal((await masters.shard(first, PATIENT)).state, "tombstoned");
+  assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, dryRun: true, ...TIMEOUT }), false);
+  assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, ...TIMEOUT }), true);
+  assert.deepEqual(await masters.keyspaces(TIMEOUT), []);
+  assert.equal((await masters.shard(first, TIMEOUT)).state, "tombstoned");
 });

@@ -52,16 +52,16 @@ describe("membership of the masters", () => {
     // The master voted on the lost disk, so it must not vote again under the same id.
     assert.ok(codeIs("DL_ERR_DATA_LOST")(await faultOf(d, `m${lost}`, raftAddress)));
 
-    const order = { raftAddress, reason: "new disk", by: "test" };
-    const planned = await d.call(MASTER_SERVICE.changeMasters, { ...order, action: "remove", dryRun: true });
+    const request = { raftAddress, reason: "new disk", by: "test" };
+    const planned = await d.call(MASTER_SERVICE.changeMasters, { ...request, action: "remove", dryRun: true });
     assert.deepEqual([planned.changed, planned.replicaId], [false, lost]);
-    const removed = await d.call(MASTER_SERVICE.changeMasters, { ...order, action: "remove" });
+    const removed = await d.call(MASTER_SERVICE.changeMasters, { ...request, action: "remove" });
     assert.deepEqual([removed.changed, removed.replicaId], [true, lost]);
     // Repeating the command has no effect.
-    assert.equal((await d.call(MASTER_SERVICE.changeMasters, { ...order, action: "remove" })).changed, false);
-    const added = await d.call(MASTER_SERVICE.changeMasters, { ...order, action: "add" });
+    assert.equal((await d.call(MASTER_SERVICE.changeMasters, { ...request, action: "remove" })).changed, false);
+    const added = await d.call(MASTER_SERVICE.changeMasters, { ...request, action: "add" });
     assert.deepEqual([added.changed, added.replicaId], [true, 4]);
-    assert.deepEqual((await d.call(MASTER_SERVICE.changeMasters, { ...order, action: "add" })).replicaId, 4);
+    assert.deepEqual((await d.call(MASTER_SERVICE.changeMasters, { ...request, action: "add" })).replicaId, 4);
     assert.equal((await roles(d))["4"], "nonVoting");
 
     // The directory contains what the refused start left behind.
@@ -74,9 +74,9 @@ describe("membership of the masters", () => {
     await created(d, "after");
     // After removing another live master, only one of the remaining two would be live, which is no quorum.
     const last = d.members[leader - 1]?.raftAddress ?? "";
-    const order2 = { ...order, raftAddress: last, action: "remove", dryRun: true };
+    const lastRequest = { ...request, raftAddress: last, action: "remove", dryRun: true };
     const refusal = await eventually("the silence of the other one is noticed", () => {
-      return d.call(MASTER_SERVICE.changeMasters, order2).then(
+      return d.call(MASTER_SERVICE.changeMasters, lastRequest).then(
         () => undefined,
         (error: unknown) => error,
       );
@@ -88,10 +88,10 @@ describe("membership of the masters", () => {
     const d = await Deployment.open(t, 0);
     const leader = await d.leaderId();
     const { raftAddress = "" } = d.members[leader - 1] ?? {};
-    const order = { raftAddress, action: "remove", reason: "", by: "test" };
+    const request = { raftAddress, action: "remove", reason: "", by: "test" };
     await eventually(
       "it is taken out",
-      async () => (await d.call(MASTER_SERVICE.changeMasters, order)).replicaId === 0,
+      async () => (await d.call(MASTER_SERVICE.changeMasters, request)).replicaId === 0,
     );
     assert.deepEqual(Object.keys(await roles(d)).length, 2);
     const { store } = d.masters.get(leader)?.master ?? assert.fail("it runs");
@@ -135,11 +135,11 @@ describe("membership of the masters", () => {
     );
     assert.deepEqual((await d.call(MASTER_SERVICE.listOperations, { includeFinished: false })).operations, []);
 
-    const looked = await eventually("the shard that is not known is seen", async () => {
+    const preview = await eventually("the shard that is not known is seen", async () => {
       const now = await d.call(MASTER_SERVICE.confirmRecovery, { dryRun: true });
       return now.plan.some((line) => line.startsWith("shard 3 (kv) is not known: taken over")) ? now : undefined;
     });
-    const { deploymentId, lineage } = looked;
+    const { deploymentId, lineage } = preview;
     const wrong = d.call(MASTER_SERVICE.confirmRecovery, { deploymentId: deploymentId + 1, lineage });
     await assert.rejects(wrong, codeIs("DL_ERR_REJECTED"));
     await eventually("it is confirmed", async () => {

@@ -15,7 +15,7 @@ const COUNT = 2;
 /**
  * After a delay on a busy machine the masters avoid a host for a while, and data is removed only after the hold time.
  */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 async function withShards(d: Deployment): Promise<number[]> {
   const request = { app: "kv", voters: 3, key: "k", count: COUNT };
@@ -33,25 +33,25 @@ describe("recovery of lost quorums", () => {
   it("two of three hosts are lost: one command recovers all shards; a returning host is cleaned up", async (t) => {
     const d = await Deployment.open(t, 3);
     const shardIds = await withShards(d);
-    const order = (more: object = {}) => d.call(MASTER_SERVICE.recoverShards, { ...WHO, ...more });
-    await assert.rejects(order({ shards: [{ shardId: 1 }], dryRun: true }), codeIs("DL_ERR_REJECTED", /has a leader/));
-    await assert.rejects(order({ shards: [{ shardId: 99 }] }), codeIs("DL_ERR_SHARD_NOT_FOUND"));
-    assert.deepEqual((await order()).shards, []);
+    const submit = (more: object = {}) => d.call(MASTER_SERVICE.recoverShards, { ...WHO, ...more });
+    await assert.rejects(submit({ shards: [{ shardId: 1 }], dryRun: true }), codeIs("DL_ERR_REJECTED", /has a leader/));
+    await assert.rejects(submit({ shards: [{ shardId: 99 }] }), codeIs("DL_ERR_SHARD_NOT_FOUND"));
+    assert.deepEqual((await submit()).shards, []);
 
     const lost = [0, 1].map((i) => d.hosts.get(i)?.hostId ?? "");
     await d.closeHost(0);
     await d.closeHost(1);
     const plan = await eventually("all shards are known to be lost", async () => {
-      const looked = await order({ dryRun: true });
-      return looked.shards.length === COUNT ? looked : undefined;
+      const preview = await submit({ dryRun: true });
+      return preview.shards.length === COUNT ? preview : undefined;
     });
     assert.deepEqual([...plan.lostHosts].sort(), [...lost].sort());
     assert.ok(plan.shards.every((s) => s.mayLose && s.knownLost === 0 && s.lost?.length === 2));
     assert.ok(plan.plan.some((line) => line.includes("MAY BE LOST")));
     assert.ok(plan.plan.some((line) => line.includes("Make sure that they are off")));
-    await assert.rejects(order({ planHash: "0123456789abcdef" }), codeIs("DL_ERR_CHANGED_MEANWHILE"));
+    await assert.rejects(submit({ planHash: "0123456789abcdef" }), codeIs("DL_ERR_CHANGED_MEANWHILE"));
     const other = [{ shardId: 1, replicaId: 77 }];
-    await assert.rejects(order({ shards: other }), codeIs("DL_ERR_INVALID_ARGUMENT", /not a survivor with data/));
+    await assert.rejects(submit({ shards: other }), codeIs("DL_ERR_INVALID_ARGUMENT", /not a survivor with data/));
 
     const file = d.pathOf("plan.json");
     const command = (...args: string[]) =>
@@ -74,11 +74,11 @@ describe("recovery of lost quorums", () => {
       "masters repair them",
       async () => {
         const { shards: all } = await d.call(MASTER_SERVICE.listShards, {});
-        const sick = all.find((s) => s.state !== "healthy");
-        if (sick !== undefined) throw new Error(`shard ${sick.shardId}: ${sick.reason}`);
+        const unhealthy = all.find((s) => s.state !== "healthy");
+        if (unhealthy !== undefined) throw new Error(`shard ${unhealthy.shardId}: ${unhealthy.reason}`);
         return all;
       },
-      PATIENCE_MS,
+      TIMEOUT_MS,
     );
     assert.ok(shards.every((s) => s.lineage === 1 && s.replicas?.length === 3));
 
@@ -89,7 +89,7 @@ describe("recovery of lost quorums", () => {
       assert.ok(clusterInfo.every((c) => !c.isLeader));
       return logInfo.length === 0;
     };
-    await eventually("its old data is cleared away", cleared, PATIENCE_MS);
+    await eventually("its old data is cleared away", cleared, TIMEOUT_MS);
     for (const shardId of shardIds) assert.equal(await d.get(shardId, "after"), "1");
   });
 });

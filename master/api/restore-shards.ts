@@ -32,7 +32,7 @@ type Uploaded = Partial<{ [Field in keyof Exported | "shardId"]: number | null }
 
 interface Restored {
   readonly shardId: ShardId;
-  readonly order: RestorePlan;
+  readonly restorePlan: RestorePlan;
   readonly exported: Exported;
 }
 
@@ -68,15 +68,15 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     try {
       // For an upload the caller makes this check, because only the caller has the backup's manifest.
       if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
-      const order = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
+      const restorePlan = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
-      restored.push({ shardId, order, exported });
+      restored.push({ shardId, restorePlan, exported });
     } catch (error) {
       if (shardIds.length > 0 || !isOpError(error)) throw error;
       notNow.push({ shardId, text: errorText(error) });
     }
   }
-  const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
+  const lostHosts = [...new Set(restored.flatMap(({ restorePlan }) => restorePlan.silentHosts))].sort();
   const { consistent = [] } = isUploaded ? request : (manifest ?? {});
   const messages = describeMessageRisks(
     view.db,
@@ -95,7 +95,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const shards = [];
   for (const one of restored) {
     let operationId = 0;
-    for (const command of one.order.commands) operationId = await store.commit(command);
+    for (const command of one.restorePlan.commands) operationId = await store.commit(command);
     shards.push(toWire(one, operationId));
   }
   master.loop.poke();
@@ -129,17 +129,17 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
 }
 
 function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): string[] {
-  const lines = restored.map(({ shardId, order, exported }) => {
+  const lines = restored.map(({ shardId, restorePlan, exported }) => {
     const at = `${new Date(exported.exportedAtMs).toISOString()}, index ${exported.index}`;
-    return `shard ${shardId} restarts on ${order.hostId} with the state of ${at}; later writes are lost`;
+    return `shard ${shardId} restarts on ${restorePlan.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
-  lines.push(...restored.flatMap(({ order }) => order.warnings), REPEATED_EFFECT_IDS_WARNING);
+  lines.push(...restored.flatMap(({ restorePlan }) => restorePlan.warnings), REPEATED_EFFECT_IDS_WARNING);
   if (lostHosts.length === 0) return lines;
   return [...lines, `silent hosts count as lost: ${lostHosts.join(", ")}. Make sure that they are off`];
 }
 
-function toWire({ shardId, order, exported }: Restored, operationId: number) {
+function toWire({ shardId, restorePlan, exported }: Restored, operationId: number) {
   const { index, exportedAtMs } = exported;
-  return { shardId, hostId: order.hostId, operationId, index, exportedAtMs };
+  return { shardId, hostId: restorePlan.hostId, operationId, index, exportedAtMs };
 }

@@ -35,8 +35,8 @@ test("all hosts are lost: one command brings the shards back from a backup, on n
   // The end of the outage gives silent hosts a new timeout, in which a restore is refused even after a good dry run.
   await eventually("the new hosts have ended the outage", async () => (await lastModes()).length > before.length);
   const plan = await eventually("the shards are known to be lost", async () => {
-    const looked = await restore({ dryRun: true });
-    return looked.shards.length === 2 ? looked : undefined;
+    const preview = await restore({ dryRun: true });
+    return preview.shards.length === 2 ? preview : undefined;
   });
   assert.deepEqual([...plan.lostHosts].sort(), [...lost].sort());
 

@@ -58,26 +58,26 @@ describe("commands for shards and hosts", () => {
     await d.call(MASTER_SERVICE.createShard, { ...KV, key: "k", count: 4 });
     await d.allHealthy();
     const ids = [0, 1, 2].map((i) => d.hosts.get(i)?.hostId ?? "");
-    const order = (hostIds: string[], wanted: string, more: object = {}) =>
+    const setTo = (hostIds: string[], wanted: string, more: object = {}) =>
       d.call(MASTER_SERVICE.setHostState, { hostIds, wanted, ...WHO, ...more });
-    await assert.rejects(() => order(ids.slice(0, 2), "maintenance", { durationMs: 60_000 }), codeIs("DL_ERR_UNSAFE"));
-    await assert.rejects(() => order(ids.slice(0, 1), "maintenance"), codeIs("DL_ERR_INVALID_ARGUMENT", /duration_ms/));
-    await assert.rejects(() => order(ids.slice(0, 1), "asleep"), codeIs("DL_ERR_INVALID_ARGUMENT", /"asleep"/));
+    await assert.rejects(() => setTo(ids.slice(0, 2), "maintenance", { durationMs: 60_000 }), codeIs("DL_ERR_UNSAFE"));
+    await assert.rejects(() => setTo(ids.slice(0, 1), "maintenance"), codeIs("DL_ERR_INVALID_ARGUMENT", /duration_ms/));
+    await assert.rejects(() => setTo(ids.slice(0, 1), "asleep"), codeIs("DL_ERR_INVALID_ARGUMENT", /"asleep"/));
     const led = async (): Promise<number> => {
       const { shards } = await d.call(MASTER_SERVICE.listShards, {});
       const leaders = shards.map((s) => s.replicas?.find((r) => r.isLeader)?.hostId);
       return leaders.every((h) => h !== undefined) ? leaders.filter((h) => h === ids[0]).length : -1;
     };
-    await order(ids.slice(0, 1), "maintenance", { durationMs: 3_600_000 });
+    await setTo(ids.slice(0, 1), "maintenance", { durationMs: 3_600_000 });
     await eventually("nothing is led there", async () => (await led()) === 0);
     await assert.rejects(
-      () => order(ids.slice(1, 2), "maintenance", { durationMs: 60_000 }),
+      () => setTo(ids.slice(1, 2), "maintenance", { durationMs: 60_000 }),
       codeIs("DL_ERR_UNSAFE", /without these hosts \d+ shards? \(.*\) would have no quorum/),
       "the one that is in maintenance counts",
     );
     const { hosts } = await d.call(MASTER_SERVICE.listHosts, {});
     assert.ok((hosts.find((h) => h.hostId === ids[0])?.maintenanceUntilMs ?? 0) > Date.now());
-    const ended = await order(ids.slice(0, 1), "none");
+    const ended = await setTo(ids.slice(0, 1), "none");
     assert.equal(ended.hosts[0]?.wanted, "none");
     await assert.rejects(
       () => d.call(MASTER_SERVICE.acknowledgeLoss, { hostIds: ids.slice(0, 1), ...WHO }),

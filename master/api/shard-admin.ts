@@ -183,12 +183,12 @@ interface MoveRequest extends Audit {
  */
 export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
-  const ordered = requestMove(view, { shardId, from, to, why: auditText(request) });
-  const { replicaId, command, lines, against } = ordered;
+  const accepted = requestMove(view, { shardId, from, to, why: auditText(request) });
+  const { replicaId, command, lines, against } = accepted;
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   const plan =
     against === "" ? [...lines] : [...lines, `${force ? "forced despite this risk" : "refused"}: ${against}`];
-  if (dryRun || command === undefined) return { operationId: ordered.operationId, replicaId, plan };
+  if (dryRun || command === undefined) return { operationId: accepted.operationId, replicaId, plan };
   const operationId = await master.store.commit(command);
   master.loop.poke();
   return { operationId, replicaId, plan };

@@ -12,7 +12,7 @@ import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { longTest } from "../../test/kit/volume.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const TIMEOUT = { timeoutMs: HANG_MS };
 const Counter = defineObject("counter", {
   initial: () => ({ n: 0 }),
   commands: { add: ({ state }, by: number) => (state.n += by) },
@@ -27,15 +27,15 @@ async function open(t: TestContext, hosts: number, options: object) {
   const masters = new MasterClient(
     d.members.map(({ apiAddress }) => apiAddress),
     {},
-    PATIENT,
+    TIMEOUT,
   );
   t.after(() => masters.close());
   await eventually("feature level 4", async () => (await masters.status()).featureLevel >= 4);
   const creation = { app: "counters", shards: 1, ...options };
   await eventually("a keyspace", () => masters.createKeyspace("main", creation));
-  await masters.waitForKeyspace("main", PATIENT);
+  await masters.waitForKeyspace("main", TIMEOUT);
   const addresses = [...d.hosts.values()].map(({ apiAddress }) => apiAddress);
-  const client = await connect(addresses, PATIENT);
+  const client = await connect(addresses, TIMEOUT);
   t.after(() => client.close());
   const addAll = () => Promise.all(KEYS.map((key) => client.object(Counter, key).add(1)));
   await addAll();
@@ -52,13 +52,13 @@ for (const [storage, hosts, members] of [
     assert.equal(dry.operationId, 0);
     assert.match(dry.plan.join("\n"), /slots 0-8191 and 8192-16383\n.* calls wait for about 1(\.\d)? s/);
     const { operationId } = await eventually("a split", () => masters.splitShard(1, { reason: "growth", by: "ops" }));
-    const operation = await masters.waitForOperation(operationId, PATIENT);
+    const operation = await masters.waitForOperation(operationId, TIMEOUT);
     assert.deepEqual([operation.kind, operation.state], ["split", "done"], operation.detail);
     assert.match(operation.reason, /growth.*ops/);
     assert.equal((await masters.splitShard(1)).operationId, operationId, "a repeated call names the same operation");
     assert.deepEqual(new Set(await addAll()), new Set([2]));
 
-    const { shards, retiredShards } = await masters.waitForKeyspace("main", PATIENT);
+    const { shards, retiredShards } = await masters.waitForKeyspace("main", TIMEOUT);
     assert.deepEqual([shards.map(({ shardId }) => shardId), retiredShards], [[2, 3], [1]]);
     const [parent, ...children] = await masters.shards();
     const places = (shard: typeof parent) => shard?.replicas.map(({ role, hostId }) => `${role} ${hostId}`).sort();
@@ -71,14 +71,14 @@ for (const [storage, hosts, members] of [
       ],
     );
     assert.match(parent?.reason ?? "", /^retired: split into shards 2 and 3/);
-    const scrubbed = await masters.scrub(PATIENT);
+    const scrubbed = await masters.scrub(TIMEOUT);
     assert.deepEqual([scrubbed.checked, scrubbed.findings.filter(({ verdict }) => verdict === "differs")], [2, []]);
     const status = await masters.status();
     assert.ok(
       status.shards >= 2 && status.shards - status.shardsDegraded - status.shardsUnavailable <= 2,
       "a retired shard is not counted as healthy",
     );
-    const registry = await ShardRegistry.open(addresses, {}, PATIENT);
+    const registry = await ShardRegistry.open(addresses, {}, TIMEOUT);
     t.after(() => registry.close());
     const retired = await eventually("the registry has it", () => registry.shards.get(1)?.retiredSlots);
     assert.deepEqual(
@@ -102,7 +102,7 @@ longTest(
     assert.match(plan.join("\n"), /grows from 1 to 3 shards/);
     let rounds = 1;
     let isGrown = false;
-    const grown = masters.waitForSplits("main", PATIENT).finally(() => {
+    const grown = masters.waitForSplits("main", TIMEOUT).finally(() => {
       isGrown = true;
     });
     while (!isGrown) assert.deepEqual(new Set(await addAll()), new Set([++rounds]));
@@ -118,7 +118,7 @@ longTest(
     await assert.rejects(masters.createKeyspace("main", { ...creation, shards: 2 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
 
     await masters.changeKeyspace("main", { shards: 4 });
-    const before = await masters.waitForSplits("main", PATIENT);
+    const before = await masters.waitForSplits("main", TIMEOUT);
     await masters.deleteKeyspace("main");
     const existingShards = before.shards.map(({ shardId }) => shardId);
     const again = (ids: number[]) => masters.createKeyspace("main", { app: "counters", existingShards: ids });
@@ -139,7 +139,7 @@ longTest("masters that are rebuilt from a backup learn the later splits from the
   await masters.changeKeyspace("main", { shards: 3 });
   const boundsOf = (shards: readonly { firstSlot?: unknown; shardId?: unknown }[]) =>
     shards.map(({ firstSlot, shardId }) => [firstSlot, shardId]);
-  const before = boundsOf((await masters.waitForSplits("main", PATIENT)).shards);
+  const before = boundsOf((await masters.waitForSplits("main", TIMEOUT)).shards);
   for (const id of [1, 2, 3]) await d.closeMaster(id);
   for (const id of [1, 2, 3]) await rm(d.pathOf(`m${id}`), { recursive: true });
   const [from, raftAddress] = [`${directory}/shard-0`, `127.0.0.1:${(await freePortTriples(1))[0]}`];
@@ -164,12 +164,12 @@ test("only a shard of objects in a keyspace can be split", async (t) => {
   const masters = new MasterClient(
     d.members.map(({ apiAddress }) => apiAddress),
     {},
-    PATIENT,
+    TIMEOUT,
   );
   t.after(() => masters.close());
   await eventually("feature level 4", async () => (await masters.status()).featureLevel >= 4);
   await eventually("a keyspace", () => masters.createKeyspace("main", { app: "kv", shards: 1, voters: 1 }));
-  await masters.waitForKeyspace("main", PATIENT);
+  await masters.waitForKeyspace("main", TIMEOUT);
   const alone = await masters.createShard({ app: "kv", voters: 1 });
   await assert.rejects(masters.splitShard(1), codeIs("DL_ERR_REJECTED", /app kv has no objects/));
   await assert.rejects(masters.changeKeyspace("main", { shards: 2 }), codeIs("DL_ERR_REJECTED", /has no objects/));

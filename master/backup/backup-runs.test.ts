@@ -27,7 +27,7 @@ const RUNS = {
   mastersOf02: [[0], manifest([0], {})],
   failed: [[0, 1], manifest([0, 1, 2], { failed: 1 })],
   without1: [[0, 2], manifest([0, 2], { failed: 1 })],
-  unsound: [
+  inconsistent: [
     [0, 1],
     JSON.stringify({ failed: 1, entries: [{ shardId: 0 }, { shardId: 1, error: "not at the same time" }] }),
   ],
@@ -85,7 +85,7 @@ test("a failed backup removes incomplete ones beyond the number to keep, but no 
   const kinds: Kind[] = ["full", "masters", "failed", "interrupted", "failed", "failed"];
   assert.deepEqual(await left(t, kinds, 2), ["0 full", "1 masters", "4 failed", "5 failed"]);
   assert.equal((await left(t, kinds, Number.POSITIVE_INFINITY)).length, kinds.length);
-  for (const worse of ["without1", "unsound"] as const) {
+  for (const worse of ["without1", "inconsistent"] as const) {
     assert.deepEqual(await left(t, ["failed", "failed", worse, worse], 1), ["1 failed", `3 ${worse}`]);
   }
 });

@@ -60,7 +60,7 @@ class SimMaster {
     const name = `/backup-${this.#count++}`;
     const cut = await pinConsistentCut(this.#objects.cluster.env, this.#port(), SHARDS, holdMs);
     if (cut.kind !== "pinned") return void this.failures.push(cut.kind === "failed" ? cut.why : cut.kind);
-    // The shards go on before their pins are written.
+    // The shards continue before their pins are written.
     await this.#objects.pause(50);
     const pins = [...cut.pins];
     const written = await Promise.allSettled(pins.map(([id, pin]) => this.#inTime(pin.exportTo(`${name}/${id}`))));
@@ -83,7 +83,7 @@ class SimMaster {
     };
   }
 
-  /** One call in five seems to fail, and arrives at once or much later. */
+  /** One call in five seems to fail, and arrives immediately or much later. */
   async #call<T>(call: (host: NodeHost) => Promise<T>): Promise<T> {
     const { random } = this.#objects.cluster.world;
     await this.#objects.pause(random.int(60));

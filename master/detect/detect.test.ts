@@ -533,7 +533,7 @@ test("older starts, repeated reports, clones and replaced data sets are ignored"
   assert.equal(b.detector.onReport(info("h1", 1, { dataSetId: "new" }), 0), "accepted");
 });
 
-test("a host that returns with an older copy of its directory is Refused at once (P49)", () => {
+test("a host that returns with an older copy of its directory is Refused immediately (P49)", () => {
   const b = new Bench(2).lead();
   for (const [why, change] of [
     ["an earlier start", { incarnation: { counter: 0, nonce: "z" } }],

@@ -21,7 +21,7 @@ test("a host that is cut off does not make a healthy one look failing", () => {
   assert.deepEqual([[], ["witness"], ["target"], ["witness", "target"]].map(accuse), [1, 0, 1, 1]);
 });
 
-test("a host that has lately kept failing is believed about a silent peer, but not about one that reports", () => {
+test("a host that has recently kept failing is believed about a silent peer, but not about one that reports", () => {
   const nowMs = TIMING.steadyMs + TIMING.downMs;
   const absences = [0, nowMs].map((reportedMs) => {
     const witness = new TrackedHost("witness", TIMING, 0, 0);

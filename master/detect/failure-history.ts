@@ -166,8 +166,8 @@ export class FailureHistory {
     };
   }
 
-  #recent<T extends Crash>(lapses: readonly T[], nowMs: number): T[] {
-    return lapses.filter(({ toMs }) => nowMs - toMs <= this.#timing.failureWindowMs).slice(1 - KEPT_MAX);
+  #recent<T extends Crash>(failures: readonly T[], nowMs: number): T[] {
+    return failures.filter(({ toMs }) => nowMs - toMs <= this.#timing.failureWindowMs).slice(1 - KEPT_MAX);
   }
 }
 

@@ -50,17 +50,17 @@ test("of two hosts that cannot reach each other, one is isolated", () => {
 
 test("a partition of a large deployment is judged as fast as a healthy one, and leaves one side in use", () => {
   const all = ring(3_000, (from, to) => from % 5 < 2 !== to % 5 < 2);
-  let looked = 0;
+  let reads = 0;
   const counted = all.map((attempt) => ({
     ...attempt,
     get failed() {
-      looked += 1;
+      reads += 1;
       return attempt.failed;
     },
   }));
   const found = isolated(counted);
   assert.ok(found.length > 0 && found.length < 1_500, `${found.length}`);
-  assert.ok(looked < 20 * all.length, `${looked} looks at ${all.length} attempts`);
+  assert.ok(reads < 20 * all.length, `${reads} reads of ${all.length} attempts`);
 });
 
 test("the reason names both directions and the reported errors", () => {

@@ -17,7 +17,7 @@ test("a connection has no round trip before a whole period is measured", () => {
   assert.equal(roundTripAfter([5, 0], [60, 120]), 120);
 });
 
-test("the round trip rises only after a whole period of longer ones, and falls at once", () => {
+test("the round trip rises only after a whole period of longer ones, and falls immediately", () => {
   assert.equal(roundTripAfter([61, 80], [118, 300]), 80);
   assert.equal(roundTripAfter([61, 80], [119, 300]), 300);
   assert.equal(roundTripAfter([60, 300], [1, 80]), 80);

@@ -60,7 +60,7 @@ test("the guard ends early when hosts have answered its call, and none has obeye
   assert.equal(bootstrapGuard.whyNotInitialised(), "");
 });
 
-test("a host that objects after an early end stops the masters for good; one that they registered does not", async () => {
+test("a host that objects after an early end stops the masters permanently; a registered one does not", async () => {
   const { time, reports, bootstrapGuard } = await open();
   const db = new MasterState().view();
   const own = { lineage: 0, term: 5 };

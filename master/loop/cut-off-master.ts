@@ -19,7 +19,7 @@ export interface CutOffLeaderHandoverOptions {
 /** Makes a leading master that receives no reports from the hosts transfer its leadership to the next master. */
 export class CutOffLeaderHandover {
   readonly #options: CutOffLeaderHandoverOptions;
-  #deafAtMs = Number.NEGATIVE_INFINITY;
+  #notReceivingAtMs = Number.NEGATIVE_INFINITY;
   /**
    * The last time at which there was no reason to hand over the leadership. Either this master was not the leader, or
    * it had been receiving reports without interruption for long enough to detect a dead host.
@@ -35,8 +35,8 @@ export class CutOffLeaderHandover {
   poll(): void {
     const { env, store, detector, timing } = this.#options;
     const nowMs = env.now();
-    if (!detector.hears) this.#deafAtMs = nowMs;
-    if (!store.leadership().leading || nowMs - this.#deafAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
+    if (!detector.hears) this.#notReceivingAtMs = nowMs;
+    if (!store.leadership().leading || nowMs - this.#notReceivingAtMs > timing.steadyMs) this.#usefulAtMs = nowMs;
     if (detector.hears || nowMs - this.#usefulAtMs < timing.downMs) return;
     this.#usefulAtMs = nowMs;
     transferToNextMaster(store).then(

@@ -156,11 +156,11 @@ test("a large report is read in slices; the host's next report is read after it,
   const large = { ...info("h1", 1, { clusterInfo: rows, logInfoIncluded: true }), ...START };
   const seen = new Set<number>();
   const watching = { on: true };
-  const look = (): void => {
+  const poll = (): void => {
     seen.add([...reports.replicasOn("h1")].length);
-    if (watching.on) env.timers.soon(look);
+    if (watching.on) env.timers.soon(poll);
   };
-  look();
+  poll();
   publish(reportSubject(DEPLOYMENT), encodeNodeHostInfo(large));
   const sums = new ReportSums();
   for (const row of rows) sums.add(row);

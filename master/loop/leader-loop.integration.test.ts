@@ -123,10 +123,10 @@ test("after a long plan the master pauses as long as it took, after a short one 
 test("a plan that commits commands is followed immediately by another, but not twice in a row", async () => {
   const { world, plans, loop } = rig(15, true);
   await world.run(5_000);
-  const rests = plans.slice(1).map(({ beginMs }, i) => beginMs - (plans[i]?.endMs ?? 0));
-  const short = rests.map((restMs) => restMs < CYCLE_MS / 2);
-  assert.ok(short.filter((is) => is).length > 10, `${rests}`);
-  assert.ok(!short.some((is, i) => is && short[i + 1] === true), `${rests}`);
+  const pauses = plans.slice(1).map(({ beginMs }, i) => beginMs - (plans[i]?.endMs ?? 0));
+  const short = pauses.map((pauseMs) => pauseMs < CYCLE_MS / 2);
+  assert.ok(short.filter((is) => is).length > 10, `${pauses}`);
+  assert.ok(!short.some((is, i) => is && short[i + 1] === true), `${pauses}`);
   await world.until(loop.stop());
 });
 

@@ -196,13 +196,13 @@ export class LeaderLoop {
       this.#again = true;
       return;
     }
-    this.#soon ??= this.#options.env.timers.after(this.#restMs(), () => {
+    this.#soon ??= this.#options.env.timers.after(this.#pauseMs(), () => {
       this.#soon = undefined;
       this.#begin();
     });
   }
 
-  #restMs(): number {
+  #pauseMs(): number {
     // Run few cycles while a new leader reads the first reports, because each cycle publishes the newly registered
     // hosts to all hosts.
     if (this.#intake.isOn) return this.#options.cycleMs;

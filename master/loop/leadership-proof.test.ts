@@ -49,7 +49,7 @@ test("another term, or another leader, does not prove its leadership", async () 
   state.gaps += 1;
   state.term = 4;
   await world.run(1_000);
-  assert.deepEqual([leadershipProof.fence, state.proofs], [undefined, 1], "it must take over anew");
+  assert.deepEqual([leadershipProof.fence, state.proofs], [undefined, 1], "it must take over again");
   state.term = 3;
   state.leading = false;
   await world.run(1_000);

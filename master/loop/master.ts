@@ -347,7 +347,7 @@ export class Master {
     const cutOffMaster = new CutOffLeaderHandover({ env, store: this.store, detector: this.detector, timing });
     this.#faultTimer = env.timers.every(FAULT_INTERVAL_MS, () => {
       cutOffMaster.poll();
-      this.#lookForFault();
+      this.#checkForFault();
     });
     this.#registryTimer = env.timers.every(REGISTRY_INTERVAL_MS, () => {
       if (this.loop.fence === undefined) return;
@@ -356,7 +356,7 @@ export class Master {
     });
   }
 
-  #lookForFault(): void {
+  #checkForFault(): void {
     const fault = this.store.fault();
     if (fault === undefined) return;
     this.#faultTimer?.cancel();

@@ -70,7 +70,7 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
   }
 });
 
-test("a keyspace is published as in creation at once, and until its last shard exists", () => {
+test("a keyspace is published as in creation immediately, and until its last shard exists", () => {
   const state = fresh();
   const registry = new Registry();
   const creatingOf = (view?: RegistryView) => view && decodeRegistryView(encodeRegistryView(view)).creatingKeyspaces;

@@ -42,7 +42,7 @@ const OPEN_MAX = 32;
  * An admin request waits this long for fresh answers. If there are too many silent hosts to probe in that time, the
  * request uses their earlier answers.
  */
-const ORDER_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
+const ADMIN_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
 
 interface Question {
   readonly host: HostRecord;
@@ -104,7 +104,7 @@ export class SilentHostProber {
     this.#waiting = new Map([...first.map((question) => [question.host.hostId, question] as const), ...others]);
     this.#advance();
     const late = promiseWithEnd();
-    const timer = this.#options.env.timers.after(ORDER_WAIT_MS, late.end);
+    const timer = this.#options.env.timers.after(ADMIN_WAIT_MS, late.end);
     await Promise.race([late.promise, Promise.all(questions.map(({ ended }) => ended.promise))]);
     timer.cancel();
   }

@@ -217,7 +217,7 @@ test("held: an open operation pauses too, and continues when the hold is removed
   assert.equal(world.state.history.filter((o) => o.kind === "replace").length, 1);
 });
 
-test("half of the hosts lost for good: observe only until an operator names them; a returning host counts", () => {
+test("half of the hosts lost permanently: observe only until an operator names them; a returning host counts", () => {
   const world = World.ready(6, many(8));
   settled(world);
   quiet(world);

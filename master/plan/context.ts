@@ -130,12 +130,12 @@ export class PlanContext {
   /** Records that a replica on the host has been stalled, slow or behind for so long that it must be replaced. */
   markUnhealthyReplica(hostId: HostId): void {
     const { failCoolMaxMs } = this.view.config.timing;
-    this.memory.startCooldown(["sick", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
+    this.memory.startCooldown(["unhealthyReplica", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
   }
 
   /** True for `failCoolMaxMs` after `markUnhealthyReplica`, or until the host's process restarts. */
   hadUnhealthyReplica(hostId: HostId): boolean {
-    return this.memory.isCooling(["sick", hostId, this.host(hostId)?.incarnation?.counter]);
+    return this.memory.isCooling(["unhealthyReplica", hostId, this.host(hostId)?.incarnation?.counter]);
   }
 
   /**

@@ -23,7 +23,7 @@ test("a deleted shard is forgotten when every host that may return has reported 
     "cleared away",
   );
   world.run(config.forgetMs / 2);
-  assert.ok(world.state.shards.has(1), "a late order may still arrive");
+  assert.ok(world.state.shards.has(1), "a late request may still arrive");
   assert.ok(world.runUntil(() => !world.state.shards.has(1), 2 * config.forgetMs));
   assert.ok(world.state.shards.has(2));
   assert.deepEqual(world.violations, []);

@@ -23,12 +23,12 @@ test("settled shards are skipped when hosts return from a silence, but not when 
   const all = plan(view, view.detector.effectiveMs, 1);
   dirtyShards.settle(all);
   assert.deepEqual(all.open, []);
-  const looks = (["Suspect", "Up", "Refused"] as const).map((state) => {
+  const checked = (["Suspect", "Up", "Refused"] as const).map((state) => {
     const shardsToCheck = dirtyShards.shardsToCheck(withState(view, state), nothing);
     dirtyShards.settle({ ...all, open: [] });
     return shardsToCheck?.length;
   });
-  assert.deepEqual(looks, [0, 0, SHARDS]);
+  assert.deepEqual(checked, [0, 0, SHARDS]);
 });
 
 test("all shards are checked in turn, whatever happened", () => {

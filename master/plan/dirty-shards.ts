@@ -130,9 +130,9 @@ function isMany(count: number, { shards }: MasterView): boolean {
 
 function isSame(a: HostSight, b: HostSight): boolean {
   const isSameState = (a.state === b.state || (isServing(a.state) && isServing(b.state))) && a.fails === b.fails;
-  const isSameRoom = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
+  const isSameSpace = a.diskFull === b.diskFull && a.heapFull === b.heapFull;
   return (
-    a.record === b.record && isSameState && isSameRoom && a.isCurrent === b.isCurrent && a.dataSetId === b.dataSetId
+    a.record === b.record && isSameState && isSameSpace && a.isCurrent === b.isCurrent && a.dataSetId === b.dataSetId
   );
 }
 

@@ -58,10 +58,10 @@ test("the end of a maintenance resets the failures, because an operator looked a
   }
   assert.equal(world.master().detector.view().hosts.get("h1")?.state, "Failing");
   assert.match(reason(world), /failed 4 times/);
-  const order = { kind: "setMaintenance", hostId: "h1", reason: "new memory", atMs: 0 } as const;
-  world.commit({ ...order, untilMs: world.nowMs + 60_000 });
+  const maintenance = { kind: "setMaintenance", hostId: "h1", reason: "new memory", atMs: 0 } as const;
+  world.commit({ ...maintenance, untilMs: world.nowMs + 60_000 });
   world.run(1_000);
-  world.commit({ ...order, untilMs: 0 });
+  world.commit({ ...maintenance, untilMs: 0 });
   world.run(1_000);
   assert.equal(world.master().detector.view().hosts.get("h1")?.state, "Up");
 });

@@ -130,13 +130,13 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
     const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, waitsForBetterSpread: true };
     const placement = placeReplica(ctx, request);
     // A possible lack of space only delays a drain. So if no host was found, try again with the limits of the command
-    // `shard move` (`mark: "order"`). The drain is refused only if that command would be refused as well.
-    const ordered = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "order" });
-    if ("place" in ordered && ctx.capacity.isAbove(ordered.place.hostId, DISK, "relief"))
-      found.short.add(ordered.place.hostId);
+    // `shard move` (`mark: "admin"`). The drain is refused only if that command would be refused as well.
+    const manual = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "admin" });
+    if ("place" in manual && ctx.capacity.isAbove(manual.place.hostId, DISK, "relief"))
+      found.short.add(manual.place.hostId);
     if (!("place" in placement)) {
       isPlaced = false;
-      const list = placement.temporary || "place" in ordered ? found.delayed : found.blocked;
+      const list = placement.temporary || "place" in manual ? found.delayed : found.blocked;
       list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${waitsText(placement.waits)}` });
       continue;
     }
@@ -161,7 +161,7 @@ export interface SpecChangeForecast {
   readonly against: string;
 }
 
-const ORDERED = { avoid: "", limited: false, mark: "order" } as const;
+const ADMIN_LIMITS = { avoid: "", limited: false, mark: "admin" } as const;
 
 /** Predicts which members would be added, moved and removed if the shard were given this spec. */
 export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: ShardSpec): SpecChangeForecast {
@@ -184,7 +184,7 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
       lines.push(`${leaving} of ${pluralize(has, "member")} of role ${role} ${leaving === 1 ? "leaves" : "leave"}`);
     for (let n = has - leaving; n < wanted; n++) {
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
-      const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ORDERED });
+      const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ADMIN_LIMITS });
       if (!("place" in placement)) {
         // A `replica:` group in the placement rules may be defined before any host with its labels has joined. So a
         // missing host for a slot with such filters counts as a temporary obstacle.
@@ -228,7 +228,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
     const others = staying.filter((other) => other !== hostId);
     const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others };
     if (host === undefined || findBrokenPlacementRule(ctx, host, request) === undefined) continue;
-    const placement = placeReplica(ctx, { ...request, ...ORDERED });
+    const placement = placeReplica(ctx, { ...request, ...ADMIN_LIMITS });
     if ("place" in placement) {
       const to = placement.place.hostId;
       findings.lines.push(

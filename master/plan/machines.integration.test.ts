@@ -1,4 +1,4 @@
-/** Several hosts on one machine: no two replicas of a shard share a machine while another one has room. */
+/** Several hosts on one machine: no two replicas of a shard share a machine while another one has capacity. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";

@@ -27,7 +27,7 @@ type HostTimer =
   | "slow"
   | "fastAgain"
   | `${ResourceName}Short`;
-type HostCooldown = "sick";
+type HostCooldown = "unhealthyReplica";
 
 type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | StepTransferReason;
 type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";

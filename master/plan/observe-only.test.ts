@@ -16,15 +16,15 @@ test("hosts get no requests, no operation opens; reports of hosts and leaders ar
   world.kill(1);
   world.start(1);
   world.commit({ kind: "drainHosts", hostIds: ["h2"], draining: true, reason: "test", atMs: world.nowMs });
-  const looked = (observeOnly: string) => {
+  const planWith = (observeOnly: string) => {
     const view = { ...world.view(), observeOnly };
     return plan(view, view.detector.effectiveMs, 1);
   };
   assert.ok(
-    world.runUntil(() => looked("").actions.some(isRestart), 60_000),
+    world.runUntil(() => planWith("").actions.some(isRestart), 60_000),
     "it would do something",
   );
-  const { actions, notDone } = looked("shard 0 was rebuilt");
+  const { actions, notDone } = planWith("shard 0 was rebuilt");
   const kinds = new Set(
     actions.map((a) => (a.kind === "commit" ? a.command.kind : `request ${a.request.action.kind}`)),
   );

@@ -133,7 +133,7 @@ test("V4, P61: a host that returns after the promotion is removed; its zombie is
   for (const replicas of host.replicas.values()) for (const r of replicas.values()) r.running = true;
   assert.ok(
     world.runUntil(() => world.requests.some((r) => r.action.kind === "stop"), 3_000),
-    "stopped at once",
+    "stopped immediately",
   );
   const stopped = world.nowMs;
   assert.ok(
@@ -145,7 +145,7 @@ test("V4, P61: a host that returns after the promotion is removed; its zombie is
   quiet(world);
 });
 
-test("Wiped: replicas of a replaced disk fail at once and never restart under their id (spare host)", () => {
+test("Wiped: replicas of a replaced disk fail immediately and never restart under their id (spare host)", () => {
   const world = World.ready(4, [{}, {}]);
   quiet(world);
   world.kill(1);

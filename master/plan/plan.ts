@@ -88,8 +88,8 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
       notDone.push(...more.waits.map(ofPlanner));
     }
   }
-  const ordered = transferRequestedLeaders(ctx);
-  notDone.push(...ordered.notDone);
+  const requested = transferRequestedLeaders(ctx);
+  notDone.push(...requested.notDone);
   const leaving = ctx.mayPlan ? yield* moveLeadersOffSlowHosts(ctx) : [];
   yield;
   const { actions: relieving, unrelieved } = yield* moveReplicasOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
@@ -109,7 +109,7 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
     ...passes.flatMap((p) => p.restarts),
     ...byMargin(passes).flatMap((p) => p.continues),
     ...opened,
-    ...ordered.actions,
+    ...requested.actions,
     ...passes.flatMap((p) => p.leaderMoves),
     ...leaving,
     ...passes.flatMap((p) => p.zombies),

@@ -130,7 +130,7 @@ test("M1: a leader's report is as old as its arrival: members that fell silent s
   }
 });
 
-test("Wiped: replaced at once, without a timeout; the old id never restarts on the new data set", () => {
+test("Wiped: replaced immediately, without a timeout; the old id never restarts on the new data set", () => {
   const world = quietWorld(4);
   const { members } = places(world);
   const i = members[0] ?? 0;
@@ -142,12 +142,12 @@ test("Wiped: replaced at once, without a timeout; the old id never restarts on t
   copy.running = false;
   world.host(i).replicas.set(1, new Map([[old, copy]]));
   const done = world.runUntil(() => world.commands.some((c) => c.kind === "openOperation"), TIMING.suspectMs - 500);
-  assert.ok(done, "opened at once");
+  assert.ok(done, "opened immediately");
   world.run(5_000);
   assert.ok(!world.requests.some((r) => r.action.kind === "restart" && r.action.replicaId === old));
 });
 
-test("Refused: a host that peers or masters know as an old copy is replaced at once and gets no replicas", () => {
+test("Refused: a host that peers or masters know as an old copy is replaced immediately and gets no replicas", () => {
   for (const who of ["its peers", "the masters"]) {
     const world = quietWorld(4);
     const i = places(world).members[0] ?? 0;

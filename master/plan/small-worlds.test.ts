@@ -1,7 +1,7 @@
 /**
  * Tests all small worlds: one to four hosts, a shard of one to three voters, and every host up, down or with a lagging
  * replica. No step costs the shard its quorum (M1) or breaks a rule of Watch (M2, M4). Everything that can be repaired
- * is, at once or when the hosts are back, and everything else is left alone (V8). Then ten rounds of planning do
+ * is, immediately or when the hosts are back, and everything else is left alone (V8). Then ten rounds of planning do
  * nothing (V1, V2, V4).
  */
 import assert from "node:assert/strict";

@@ -39,7 +39,7 @@ function bring(world: World, states: readonly State[]): void {
   });
 }
 
-interface Order {
+interface AdminCase {
   readonly name: string;
   readonly spec: { readonly voters: number; readonly witnesses?: number };
   /** Gives the operator's command. It drains the first `drained` hosts, which then cannot hold replicas. */
@@ -54,7 +54,7 @@ const drainOne = (world: World): void => {
 const request = (spec: Parameters<typeof specOf>[0]) => (world: World) => {
   world.commit({ kind: "updateSpec", shardId: 1, spec: specOf(spec), atMs: 1 });
 };
-const ORDERS: readonly Order[] = [
+const CASES: readonly AdminCase[] = [
   { name: "drain h1", spec: { voters: 3 }, give: drainOne, drained: 1, members: 3 },
   { name: "down to one voter", spec: { voters: 3 }, give: request({ voters: 1 }), drained: 0, members: 1 },
   {
@@ -67,12 +67,12 @@ const ORDERS: readonly Order[] = [
   { name: "drain h1 of a pair", spec: { voters: 2, witnesses: 1 }, give: drainOne, drained: 1, members: 3 },
 ];
 
-for (const order of ORDERS) {
-  test(`M1, V1, V2: the ${STATES.length ** 4} states of 4 hosts, then: ${order.name}`, () => {
+for (const adminCase of CASES) {
+  test(`M1, V1, V2: the ${STATES.length ** 4} states of 4 hosts, then: ${adminCase.name}`, () => {
     for (let code = 0; code < STATES.length ** 4; code++) {
       if (!isChosen(code, 5)) continue;
       const states = [0, 1, 2, 3].map((i) => STATES[Math.floor(code / STATES.length ** i) % STATES.length] ?? "up");
-      const world = World.ready(4, [order.spec]);
+      const world = World.ready(4, [adminCase.spec]);
       world.run(3_000);
       const members = [
         ...(world.shards.get(1)?.membership.voters.values() ?? []),
@@ -81,16 +81,16 @@ for (const order of ORDERS) {
       bring(world, states);
       // A command given at the time of a failure may be executed before the failure is noticed.
       world.run(TIMING.suspectMs + 500);
-      order.give(world);
+      adminCase.give(world);
       const living = members.filter((i) => states[i - 1] !== "down").length;
       const down = states.filter((s) => s === "down").length;
-      const places = states.filter((s, i) => s !== "down" && i >= order.drained).length;
-      const name = `${order.name}: ${states.join(" ")} (members ${members.join(" ")})`;
+      const places = states.filter((s, i) => s !== "down" && i >= adminCase.drained).length;
+      const name = `${adminCase.name}: ${states.join(" ")} (members ${members.join(" ")})`;
       // Without an up-to-date replica there can be no leader, which the small world does not check.
       const informed = members.some((i) => states[i - 1] === "up" && memberHosts(world).includes(i));
       if (!informed) continue;
-      if (living >= 2 && down < 2 && places >= order.members) {
-        const gone = (): boolean => order.drained === 0 || !memberHosts(world).includes(1);
+      if (living >= 2 && down < 2 && places >= adminCase.members) {
+        const gone = (): boolean => adminCase.drained === 0 || !memberHosts(world).includes(1);
         assert.ok(
           world.runUntil(() => world.whole && gone(), 120_000),
           `${name}\n${explain(world)}`,

@@ -46,7 +46,7 @@ describe("a list of 11,000 shards", () => {
       found,
       big.plan.shards.map((status) => status.shardId),
     );
-    assert.equal(count, 2, "a page looks at 10,000 ids");
+    assert.equal(count, 2, "a page checks 10,000 ids");
     assert.deepEqual(pages({ name: "name-10500" }), { found: [10_500], count: 1 });
     assert.deepEqual(pages({ name: "nobody" }), { found: [], count: 1 });
   });

@@ -123,11 +123,11 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
  * retired shard is left out of the count, unless it is not healthy.
  */
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
-  const resting = [...db.splits.values()].filter(({ shardId }) => {
+  const retired = [...db.splits.values()].filter(({ shardId }) => {
     const health = (plan && plannedOf(plan, shardId))?.health ?? "healthy";
     return findRetiringSplit(db, shardId) && db.shards.get(shardId)?.tombstone === false && health === "healthy";
   });
-  return db.shards.size - db.tombstones - resting.length;
+  return db.shards.size - db.tombstones - retired.length;
 }
 
 const NAMED_MAX = 10;

@@ -89,21 +89,21 @@ test("an irreversible command changes nothing and exits 1 without --yes, or 0 wi
   await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 1, key: "k", name: "one" });
   await d.allHealthy();
   const { hosts } = await d.call(MASTER_SERVICE.listHosts, {});
-  const orders = [
+  const commandLines = [
     `host remove ${hosts[0]?.hostId} --force`,
     "shard delete one",
     `master remove ${d.members[2]?.raftAddress}`,
     `master replace ${d.members[2]?.raftAddress}`,
   ];
-  for (const order of orders) {
+  for (const commandLine of commandLines) {
     const codes = [];
     for (const more of ["", " --dry-run", " --yes --dry-run"]) {
-      const { code, stdout, stderr } = await drumline(`${order}${more}`);
+      const { code, stdout, stderr } = await drumline(`${commandLine}${more}`);
       assert.match(stdout, /^would: /, stderr);
       assert.match(stderr, /nothing was changed/);
       codes.push(code);
     }
-    assert.deepEqual(codes, [1, 0, 0], order);
+    assert.deepEqual(codes, [1, 0, 0], commandLine);
   }
   const after = await d.call(MASTER_SERVICE.listHosts, {});
   assert.ok(after.hosts.every((host) => host.wanted === "none"));

@@ -102,15 +102,15 @@ export function reportConfirmation(output: Output, flags: Confirmation): number 
   return confirmationExitCode(flags);
 }
 
-interface StateOrder {
+interface HostStateRequest {
   readonly words: readonly string[];
   readonly wanted: string;
   readonly flags: HostFlags;
 }
 
-async function order(
+async function requestState(
   { output, admin }: Call,
-  { words, wanted, flags }: StateOrder,
+  { words, wanted, flags }: HostStateRequest,
   send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
 ): Promise<string[]> {
   const hostIds = await hostIdsOf(admin, words, flags.machine);
@@ -136,7 +136,7 @@ export async function printPlan(output: Output, result: AdminRequestResult): Pro
 /** Drains hosts. With --wait it prints a line whenever a member has left them. */
 export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
   const { output, admin } = call;
-  const hostIds = await order(call, { words, wanted: "draining", flags }, (ids, options) =>
+  const hostIds = await requestState(call, { words, wanted: "draining", flags }, (ids, options) =>
     admin.drainHosts(ids, options),
   );
   if (flags.wait !== true || flags.dryRun === true) return;
@@ -153,13 +153,13 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
 
 /** Ends a drain or a maintenance of hosts, which returns them to normal use. */
 export async function undrainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
-  await order(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
+  await requestState(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
 }
 
 /** Puts hosts into maintenance for the time given by --for. */
 export async function maintainHosts(call: Call, words: readonly string[], flags: MaintenanceFlags): Promise<void> {
   const forMs = durationOf("for", flags.for);
-  await order(call, { words, wanted: "maintenance", flags }, (ids, options) =>
+  await requestState(call, { words, wanted: "maintenance", flags }, (ids, options) =>
     call.admin.maintainHosts(ids, { ...options, forMs }),
   );
 }
@@ -169,7 +169,7 @@ const CERTIFICATE_STAYS =
 
 export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
   const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
-  await order(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
+  await requestState(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
   // The removal is done, so a failure of this request must not fail the command.
   const status = await call.admin.detailed.status().catch(() => undefined);
   if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);

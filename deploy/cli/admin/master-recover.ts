@@ -91,14 +91,14 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
  * deployment.
  */
 async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
-  const looked = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
-  const { deploymentId, lineage } = looked;
+  const preview = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
+  const { deploymentId, lineage } = preview;
   const summary = { deploymentId, lineage };
   if (flags.dryRun === true) {
-    await printPlan(output, { ...summary, dryRun: true, plan: looked.plan });
+    await printPlan(output, { ...summary, dryRun: true, plan: preview.plan });
     return;
   }
-  if (!output.json) await printPlan(output, { ...summary, dryRun: true, plan: looked.plan });
+  if (!output.json) await printPlan(output, { ...summary, dryRun: true, plan: preview.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId)) throw invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);

@@ -43,26 +43,26 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
   const asked = file?.shards ?? choicesOf(words, flags);
   const giveUp = flags.giveUp?.split(",") ?? [];
-  const looked = await admin.recoverShards({
+  const preview = await admin.recoverShards({
     giveUp,
     ...(asked.length > 0 && { shards: asked }),
     dryRun: true,
     ...audit(flags),
   });
-  const shown = { ...looked, dryRun: true };
-  if (flags.out !== undefined) await writePlan(flags.out, looked);
-  const only = flags.dryRun === true || flags.out !== undefined || looked.shards.length === 0;
+  const shown = { ...preview, dryRun: true };
+  if (flags.out !== undefined) await writePlan(flags.out, preview);
+  const only = flags.dryRun === true || flags.out !== undefined || preview.shards.length === 0;
   if (only || !output.json) await printPlan(output, shown);
   if (!output.json) for (const { shardId, text } of shown.notNow) output.line(`not now: shard ${shardId}: ${text}`);
   if (only) {
-    output.note(`nothing was changed; the plan's hash is ${looked.planHash}`);
+    output.note(`nothing was changed; the plan's hash is ${preview.planHash}`);
     return;
   }
-  const planHash = file?.planHash ?? flags.yes ?? looked.planHash;
-  if (flags.yes === undefined) await confirm(looked.shards.length);
+  const planHash = file?.planHash ?? flags.yes ?? preview.planHash;
+  if (flags.yes === undefined) await confirm(preview.shards.length);
   else if (flags.yes !== planHash) throw invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Names exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
-  const shards = looked.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
+  const shards = preview.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
   const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);

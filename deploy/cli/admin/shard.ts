@@ -85,7 +85,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
     ["SHARD", "NAME", "APP", "STATE", "VOTERS", "LEADER", "REPLICAS", "WHY"],
     shown.map((s) => {
       const voters = s.replicas.filter((r) => r.role === "voter");
-      const strength = `${voters.filter((r) => r.running).length}/${s.voters}`;
+      const runningVoters = `${voters.filter((r) => r.running).length}/${s.voters}`;
       const leader = s.replicas.find((r) => r.isLeader);
       const places = s.replicas.map((r) => `${r.replicaId}@${named(r.hostId)}`).join(" ");
       const on = leader === undefined ? "-" : named(leader.hostId);
@@ -94,7 +94,7 @@ export async function listShards(output: Output, admin: MasterClient, flags: Lis
         s.name === "" ? "-" : s.name,
         s.app,
         stateCell(s.state),
-        strength,
+        runningVoters,
         on,
         places,
         output.named(s.reason),

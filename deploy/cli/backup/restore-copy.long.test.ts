@@ -74,7 +74,7 @@ test("a keyspace that was backed up under load, corrupted and deleted is restore
   );
   const next = await b.connect();
   await account(next, "payer 0").pay("newcomer", 5);
-  await eventually("messages go on", async () => (await account(next, "newcomer").state()).balance === 5);
+  await eventually("messages continue", async () => (await account(next, "newcomer").state()).balance === 5);
   for (const i of [0, 1, 2]) assert.deepEqual(readdirSync(b.d.pathOf(`h${i}`)).flatMap(uploadsIn(b, i)), []);
 });
 

@@ -60,7 +60,7 @@ export interface RestoreSource {
 export interface PreparedRestore {
   readonly backup: StoredBackup;
   readonly original: RestoreSource;
-  readonly order: KeyspaceRestoreRequest;
+  readonly request: KeyspaceRestoreRequest;
   readonly holdsObjects: boolean;
   readonly exportedAtMs: number;
 }
@@ -75,13 +75,13 @@ export async function restoreAs(call: Call, name: string, flags: RestoreCopyFlag
   await checkSlotRangesRestorable(call, copy);
   const plan = [describeRestore(copy), ...cautions(copy, masters)];
   if (flags.dryRun === true) {
-    await admin.backups.restoreCopy(copy.order, { dryRun: true, ...audit(flags) });
+    await admin.backups.restoreCopy(copy.request, { dryRun: true, ...audit(flags) });
     await printPlan(output, { name, dryRun: true, plan: plan.map(escapeControlChars) });
     return reportConfirmation(output, flags);
   }
   const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
   const shards = shardIds.map((shardId, at) => ({ shardId, from: copy.original.shardIds[at] }));
-  const { isKeyspace } = copy.order;
+  const { isKeyspace } = copy.request;
   if (isKeyspace) plan.push(`drumline keyspace promote ${name} --as <name> puts it in the place of a deleted keyspace`);
   else plan.push(`its id is ${shardIds[0]}`);
   await printPlan(output, {
@@ -147,7 +147,7 @@ export async function prepareRestore(
   const identity = descriptions.map((d) => [d.deploymentId, d.shardId, d.index, d.term, d.exportedAtMs]);
   const digest = createHash("sha256").update(JSON.stringify(identity)).digest("hex").slice(0, 16);
   const given = membersOfFlags(flags);
-  const order: KeyspaceRestoreRequest = {
+  const request: KeyspaceRestoreRequest = {
     name,
     source: `${what} of ${new Date(exportedAtMs).toISOString()} (${digest})`,
     app: appOf(spec.app, holdsObjects, flags),
@@ -160,7 +160,7 @@ export async function prepareRestore(
     ...(original.firstSlots && { firstSlots: original.firstSlots }),
     isKeyspace: original.isKeyspace || holdsObjects,
   };
-  return { backup, original, order, holdsObjects, exportedAtMs };
+  return { backup, original, request, holdsObjects, exportedAtMs };
 }
 
 /**
@@ -184,19 +184,20 @@ function appOf(original: string, holdsObjects: boolean, { app = original, storag
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
 }
 
-export function describeRestore({ original, order, exportedAtMs }: PreparedRestore): string {
-  const copy = `${order.isKeyspace ? "keyspace" : "shard"} ${order.name}`;
-  const size = `${order.shards} ${order.shards === 1 ? "shard" : "shards"} of app ${order.app}, voters: ${order.voters}`;
+export function describeRestore({ original, request, exportedAtMs }: PreparedRestore): string {
+  const copy = `${request.isKeyspace ? "keyspace" : "shard"} ${request.name}`;
+  const { shards, app, voters } = request;
+  const size = `${shards} ${shards === 1 ? "shard" : "shards"} of app ${app}, voters: ${voters}`;
   return `${copy} has the state of ${original.what} at ${new Date(exportedAtMs).toISOString()}: ${size}`;
 }
 
 function cautions(copy: PreparedRestore, masters: MasterView): string[] {
-  const { original, order, holdsObjects } = copy;
+  const { original, request, holdsObjects } = copy;
   if (!holdsObjects) return [];
-  const paused = `its alarms and messages are paused; drumline keyspace resume ${order.name} lets them run`;
+  const paused = `its alarms and messages are paused; drumline keyspace resume ${request.name} lets them run`;
   const hasIt = ({ shardId }: { readonly shardId: ShardId }): boolean => original.shardIds.includes(shardId);
   const whole = [...masters.keyspaces.values()].find(({ ranges }) => ranges.some(hasIt));
-  if (whole === undefined || whole.ranges.length === order.shards)
+  if (whole === undefined || whole.ranges.length === request.shards)
     return [paused, REPEATED_EFFECT_IDS_WARNING, ...inconsistencyWarnings(copy)];
   return [
     paused,
@@ -205,8 +206,8 @@ function cautions(copy: PreparedRestore, masters: MasterView): string[] {
 }
 
 /** Returns a warning if the shards of a keyspace of objects were not saved at the same point in time. */
-export function inconsistencyWarnings({ backup, original, order, holdsObjects }: PreparedRestore): string[] {
-  if (!holdsObjects || order.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
+export function inconsistencyWarnings({ backup, original, request, holdsObjects }: PreparedRestore): string[] {
+  if (!holdsObjects || request.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
     return [];
   return [
     `warning: the shards of ${original.what} were not saved at the same point in time, so messages may be lost or repeated`,
@@ -224,21 +225,22 @@ export async function uploadAndAwaitRestore(
 ): Promise<ShardId[]> {
   const waiting = new WaitReporter(call.output);
   const sent = new Set<ShardId>();
+  const { name } = copy.request;
   for (;;) {
-    const { shards } = await call.admin.backups.restoreCopy(copy.order, options);
+    const { shards } = await call.admin.backups.restoreCopy(copy.request, options);
     const [first, ...others] = shards.filter((shard) => shard.waiting !== "");
     if (first === undefined) return shards.map(({ shardId }) => shardId);
     const lacking = shards.filter(({ shardId, hasData }) => !hasData && !sent.has(shardId));
     for (const [at, shard] of lacking.entries()) {
       waiting.progress(
-        `${copy.order.name}: ${shards.length - lacking.length + at} of ${pluralize(shards.length, "shard is", "shards are")} sent`,
+        `${name}: ${shards.length - lacking.length + at} of ${pluralize(shards.length, "shard is", "shards are")} sent`,
       );
       await send(call, copy, shards, shard);
       sent.add(shard.shardId);
     }
     if (lacking.length > 0) continue;
     await waiting.pause(
-      `shard ${first.shardId} of ${copy.order.name} (${others.length + 1} are incomplete), which has ${first.waiting}`,
+      `shard ${first.shardId} of ${name} (${others.length + 1} are incomplete), which has ${first.waiting}`,
     );
   }
 }
@@ -248,8 +250,8 @@ export async function uploadAndAwaitRestore(
  * reverse. Returns undefined if the storage kind stays the same. Disk and memory storage have the same payload, so only
  * the snapshot's metadata changes.
  */
-async function movedOf({ backup, original, order, holdsObjects }: PreparedRestore, from: ShardId) {
-  const storage = storageOf(order.app);
+async function movedOf({ backup, original, request, holdsObjects }: PreparedRestore, from: ShardId) {
+  const storage = storageOf(request.app);
   if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
   if (storage === "memory") return { kind: "concurrent", disk: undefined } as const;
   const machineIndex = await backup.checked(from, () => indexOfPayload(backup.snapshot(from).payload()));
@@ -264,7 +266,7 @@ async function send(
 ): Promise<void> {
   const { backup, original, holdsObjects } = copy;
   const { shardId, replicaId, dataSetId, apiAddress } = shard;
-  const { app } = copy.order;
+  const { app } = copy.request;
   const from = original.shardIds[all.indexOf(shard)] ?? 0;
   const shardIds = new Map(original.shardIds.map((old, at) => [old, all[at]?.shardId ?? 0]));
   // The new shard starts without past members, because the ids in the backup may be those of another deployment.

@@ -35,7 +35,7 @@ import { restoreLost, splitChildrenByParent, verifyLostShardExport } from "./res
 import { backupDamagedError, StoredBackup } from "./stored.js";
 
 /** The restore of a shard counts as failed after this many requests. */
-const ORDERS_MAX = 3;
+const TRIES_MAX = 3;
 const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
 /** Errors that go away once hosts have started and reported. */
 const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
@@ -122,17 +122,17 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
   ];
   await printPlan(output, { dryRun: isDryRun(flags), plan });
   if (isDryRun(flags)) return reportConfirmation(output, flags);
-  const orders = new Map<ShardId, number>();
+  const tries = new Map<ShardId, number>();
   for (;;) {
     const reason = await until(waiting, NO_MASTER, "the masters", async () => {
-      return (await settleHosts(restoring, status)) ?? (await settleShards(restoring, orders));
+      return (await settleHosts(restoring, status)) ?? (await settleShards(restoring, tries));
     });
     if (reason === undefined) break;
     await waiting.pause(reason);
   }
-  if (output.json) output.object({ event: "restored", shardIds: [...orders.keys()] });
-  else output.line(`${pluralize(orders.size, "shard is", "shards are")} restored, and all shards have their replicas`);
-  return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
+  if (output.json) output.object({ event: "restored", shardIds: [...tries.keys()] });
+  else output.line(`${pluralize(tries.size, "shard is", "shards are")} restored, and all shards have their replicas`);
+  return tries.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
 }
 
 /**
@@ -165,15 +165,15 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
  */
 async function settleShards(
   { call, backup, flags }: Restoring,
-  orders: Map<ShardId, number>,
+  tries: Map<ShardId, number>,
 ): Promise<string | undefined> {
   const unhealthy = await call.admin.shards({ unhealthy: true });
   const left = unhealthy.filter(({ state }) => state !== "tombstoned");
   if (left.length === 0) return undefined;
   const { shards, notNow } = await restoreLost(call, backup, { shardIds: [], dryRun: false, ...audit(flags) });
   for (const { shardId } of shards) {
-    orders.set(shardId, (orders.get(shardId) ?? 0) + 1);
-    if ((orders.get(shardId) ?? 0) <= ORDERS_MAX) continue;
+    tries.set(shardId, (tries.get(shardId) ?? 0) + 1);
+    if ((tries.get(shardId) ?? 0) <= TRIES_MAX) continue;
     throw new OpError("DL_ERR_REJECTED", `the restore of shard ${shardId} keeps failing: see drumline op list --all`);
   }
   // Fail if none of the remaining shards can be restored. Otherwise the command would wait forever for a shard that the
@@ -206,12 +206,12 @@ async function asCopies(restoring: Restoring): Promise<number> {
     // The dry run checks whether the restored keyspace or shard fits on the hosts. If an empty keyspace, which is
     // deleted later, still has the wanted name, the dry run uses a random name instead.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
-    const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
-    const look = () =>
+    const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
+    const checkFit = () =>
       checkSlotRangesRestorable(call, copy).then(() =>
-        admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) }),
+        admin.backups.restoreCopy(request, { dryRun: true, ...audit(flags) }),
       );
-    await until(waiting, retryOn, `hosts for ${copy.order.name}, or another --voters`, look);
+    await until(waiting, retryOn, `hosts for ${copy.request.name}, or another --voters`, checkFit);
   }
   const plan = copies.flatMap((copy) => [
     `${describeRestore(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
@@ -225,13 +225,13 @@ async function asCopies(restoring: Restoring): Promise<number> {
   if (isDryRun(flags)) return reportConfirmation(output, flags);
   for (const copy of copies) {
     const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
-    if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
+    if (isInTheWay) await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...audit(flags) });
     await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
   // Finish the restores only now that all of them have their data. Repeating an interrupted command can continue only
   // the restores that are unfinished, so none should be finished early.
   for (const copy of copies) {
-    const { name } = copy.order;
+    const { name } = copy.request;
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
     const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
     if (wasOrdinary) await admin.backups.promote(name, name, audit(flags));
@@ -266,7 +266,7 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
  * it. Always false if the existing keyspace is an unpromoted copy from a backup, or if the restored keyspace does not
  * hold objects.
  */
-async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
+async function isEmptyKeyspace(call: Call, { request: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
   if (existing === undefined || existing.copy !== undefined) return false;
   const shards = holdsObjects ? await withKeyspace(call, name, (client) => client.status()) : undefined;

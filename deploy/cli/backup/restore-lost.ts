@@ -10,7 +10,7 @@ import { WaitReporter } from "../common/waiting.js";
 import { upload } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 
-interface LostOrder {
+interface RestoreLostOptions {
   /** Empty means all lost shards. */
   readonly shardIds: readonly ShardId[];
   readonly reason: string;
@@ -37,7 +37,7 @@ export async function verifyLostShardExport(
 }
 
 /** Verifies the exports of all these shards, and then sends each to the host on which its shard restarts. */
-export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: LostOrder) {
+export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: RestoreLostOptions) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
   const children = await splitChildrenByParent(call);
@@ -53,17 +53,17 @@ export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, 
     }
   }
   const options = { consistent: backup.manifest?.consistent ?? [], reason };
-  const looked = await admin.backups.restoreUploaded(uploads, { ...options, shardIds, dryRun: true });
+  const preview = await admin.backups.restoreUploaded(uploads, { ...options, shardIds, dryRun: true });
   const notNow = [
-    ...looked.notNow.filter(({ shardId }) => !unusable.has(shardId)),
+    ...preview.notNow.filter(({ shardId }) => !unusable.has(shardId)),
     ...[...unusable].map(([shardId, error]) => ({ shardId, text: String(Object(error).message) })),
   ];
-  if (dryRun) return { ...looked, notNow };
+  if (dryRun) return { ...preview, notNow };
   const hosts = await admin.hosts();
   const waiting = new WaitReporter(output);
   const shards = [];
-  for (const { shardId, hostId } of looked.shards) {
-    waiting.progress(`${shards.length} of ${pluralize(looked.shards.length, "shard is", "shards are")} sent`);
+  for (const { shardId, hostId } of preview.shards) {
+    waiting.progress(`${shards.length} of ${pluralize(preview.shards.length, "shard is", "shards are")} sent`);
     await upload(call, {
       apiAddress: hosts.find((host) => host.hostId === hostId)?.apiAddress ?? "",
       description: (await backup.verify(shardId)).description,
@@ -74,5 +74,5 @@ export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, 
     const sent = uploads.filter((one) => one.shardId === shardId).map((one) => ({ ...one, hostId }));
     shards.push(...(await admin.backups.restoreUploaded(sent, { ...options, shardIds: [shardId] })).shards);
   }
-  return { ...looked, notNow, shards };
+  return { ...preview, notNow, shards };
 }

@@ -36,7 +36,7 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   if (flags.everything === true) return await restoreEverything(call, flags);
   const { output } = call;
   const dryRun = isDryRun(flags);
-  const { shards, notNow, lostHosts, plan } = await orderLost(call, words, flags);
+  const { shards, notNow, lostHosts, plan } = await requestLostRestore(call, words, flags);
   await printPlan(output, { shards, notNow, lostHosts, dryRun, plan });
   if (!output.json)
     for (const { shardId, text } of notNow) output.line(escapeControlChars(`not now: shard ${shardId}: ${text}`));
@@ -57,7 +57,7 @@ async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolea
  * Requests the restore of lost shards. Hosts read a backup in a shared directory themselves. Any other backup is
  * uploaded to the hosts, unless the feature level is too low for uploads.
  */
-async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
+async function requestLostRestore(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
   const options = { dryRun: isDryRun(flags), ...audit(flags) };
   const { featureLevel, deploymentId } = await admin.status();

@@ -31,7 +31,7 @@ class Silent extends Output {
 async function project() {
   const dir = await tempDir();
   const [data, config] = [join(dir, "my däta"), join(dir, "drumline.yaml")];
-  const order = (kind: PendingGrowth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
+  const runCommand = (kind: PendingGrowth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
     foundOrGrowCluster(
       new Silent(false),
       kind,
@@ -42,7 +42,7 @@ async function project() {
     const file = { path: config, text: readFileSync(config, "utf8") };
     return claimDirectory(data, machineSettingsOf(loadConfig("serve", { flags: { data, host }, env: {}, file })));
   };
-  return { dir, data, config, order, claim };
+  return { dir, data, config, runCommand, claim };
 }
 
 async function masterOf(data: string): Promise<unknown> {
@@ -57,18 +57,18 @@ function settingsOf(flags: object): MachineSettings {
 }
 
 test("grow moves the master once, resumes after each interruption, and ends single-process use of the directory", async () => {
-  const { dir, data, config, order, claim } = await project();
-  await assert.rejects(order("grow"), /holds no deployment/);
+  const { dir, data, config, runCommand, claim } = await project();
+  await assert.rejects(runCommand("grow"), /holds no deployment/);
   assert.ok(!existsSync(data) && !existsSync(config));
   const options = { settings: { data }, apps: [], shards: 1, calls: {}, logger: undefined, onFatal: assert.ifError };
   const single = await startSingleProcess(options);
-  await assert.rejects(order("grow"), /stop it first/).finally(() => single.close());
+  await assert.rejects(runCommand("grow"), /stop it first/).finally(() => single.close());
   const { deploymentId = 0 } = (await readServeFile(data)) ?? {};
 
-  await assert.rejects(order("found"), /keep its data with drumline cluster grow/);
-  await assert.rejects(order("grow", {}, join(dir, "missing", "x.yaml")), /cannot write/);
+  await assert.rejects(runCommand("found"), /keep its data with drumline cluster grow/);
+  await assert.rejects(runCommand("grow", {}, join(dir, "missing", "x.yaml")), /cannot write/);
   writeFileSync(config, "deploymentId: 5\n");
-  await assert.rejects(order("grow"), { code: "DL_ERR_DEPLOYMENT_MISMATCH" });
+  await assert.rejects(runCommand("grow"), { code: "DL_ERR_DEPLOYMENT_MISMATCH" });
   writeFileSync(config, `deploymentId: ${deploymentId}\nmasters: a:7400,b:7400,c:7400\n`);
   await assert.rejects(claim("a"), /holds a deployment of one process/);
   assert.equal((await readServeFile(data))?.mode, "single", "a refusal changes nothing");
@@ -78,7 +78,7 @@ test("grow moves the master once, resumes after each interruption, and ends sing
   await writeGrowth(data, moving);
   await writeServeFile(data, { deploymentId, mode: "cluster" });
   for (const isInterrupted of [true, false, false]) {
-    await order("grow");
+    await runCommand("grow");
     assert.deepEqual(await masterOf(data), ["a:7400", 1]);
     assert.deepEqual(await readGrowth(data), { ...moving, step: "order", lineage: 1 });
     if (!isInterrupted) continue;
@@ -93,11 +93,11 @@ test("grow moves the master once, resumes after each interruption, and ends sing
   await claim("a");
   for (const host of ["b", "d"]) await assert.rejects(claim(host), /directory of the master at a:7400/);
 
-  await order("grow", { masters: "2001:db8::1,b:9400,c" });
+  await runCommand("grow", { masters: "2001:db8::1,b:9400,c" });
   assert.deepEqual(await masterOf(data), ["[2001:db8::1]:7400", 2]);
   assert.deepEqual(await readGrowth(data), { ...moving, master: "[2001:db8::1]:7400", step: "order", lineage: 2 });
   await removeGrowth(data);
-  for (const kind of ["grow", "found"] as const) await assert.rejects(order(kind), /already/);
+  for (const kind of ["grow", "found"] as const) await assert.rejects(runCommand(kind), /already/);
 });
 
 test("grow refuses what serve would refuse, and asks about names and ports, before it changes anything", async (t) => {
@@ -143,28 +143,28 @@ test("grow refuses what serve would refuse, and asks about names and ports, befo
 });
 
 test("--master with the directory of a cluster machine uses the masters in its settings", async () => {
-  const { data, config, order } = await project();
-  await order("found");
+  const { data, config, runCommand } = await project();
+  await runCommand("found");
   assert.deepEqual(masterAddresses(data, config, assert.fail), ["a:7401", "b:7401", "c:7401"]);
   writeFileSync(config, "deploymentId: 5\nmasters: x:7400\n");
   assert.throws(() => masterAddresses(data, config, assert.fail), /is one machine of deployment \d+.*--config/);
 });
 
 test("found keeps its id when it is repeated, and refuses lists that cannot lose a machine", async () => {
-  const { data, config, order, claim } = await project();
-  await assert.rejects(order("found", { masters: "a,b" }), /names 2 machines/);
-  await assert.rejects(order("found", { masters: "a,b,c,d,e,f,g,h" }), /names 8 machines/);
-  await assert.rejects(order("found", { masters: "a,A:8400,c" }), /on one machine/);
-  await assert.rejects(order("found", { masters: "a:65532,b,c" }), /expected 1 to 65531/);
-  await assert.rejects(order("found", { masters: "a:x,b,c" }), { code: "DL_ERR_INVALID_CONFIG" });
+  const { data, config, runCommand, claim } = await project();
+  await assert.rejects(runCommand("found", { masters: "a,b" }), /names 2 machines/);
+  await assert.rejects(runCommand("found", { masters: "a,b,c,d,e,f,g,h" }), /names 8 machines/);
+  await assert.rejects(runCommand("found", { masters: "a,A:8400,c" }), /on one machine/);
+  await assert.rejects(runCommand("found", { masters: "a:65532,b,c" }), /expected 1 to 65531/);
+  await assert.rejects(runCommand("found", { masters: "a:x,b,c" }), { code: "DL_ERR_INVALID_CONFIG" });
   assert.ok(!existsSync(data) && !existsSync(config));
-  await order("found");
+  await runCommand("found");
   const text = readFileSync(config, "utf8");
-  await order("found");
+  await runCommand("found");
   assert.equal(readFileSync(config, "utf8"), text);
   await claim("a");
   await assert.rejects(claim("b"), /start with an empty directory/);
-  await assert.rejects(order("grow"), /holds no deployment/);
+  await assert.rejects(runCommand("grow"), /holds no deployment/);
   writeFileSync(join(data, "growth.json"), "{");
   await assert.rejects(claim("a"), /growth.json is damaged/);
 });

@@ -46,7 +46,7 @@ export interface ClusterCommandContext {
   readonly resolve?: Resolve;
 }
 
-interface Order {
+interface Setup {
   readonly data: string;
   /** Raft address of the master in `data`. */
   readonly first: string;
@@ -86,15 +86,15 @@ export async function foundOrGrowCluster(
     if (await confirm(`After this, ${data} never runs as one process again. Continue? [y/N] `)) return;
     throw new OpError("DL_ERR_ABORTED", `${data} is unchanged`);
   };
-  const order = { data, first, named, beforeMove };
-  const deploymentId = kind === "found" ? await idToFound(order) : await idToGrow(order);
+  const setup = { data, first, named, beforeMove };
+  const deploymentId = kind === "found" ? await idToFound(setup) : await idToGrow(setup);
   const shared: SharedSettings = {
     ...(named === undefined ? { deploymentId } : {}),
     ...(flags.masters === undefined ? {} : { masters }),
     ...(flags.nats === undefined ? {} : { nats: values.nats }),
     ...(flags.tlsDir === undefined ? {} : { tlsDir: flags.tlsDir }),
   };
-  const path = await withSettingsFile(configPath, shared, () => (kind === "found" ? found : grow)(order, deploymentId));
+  const path = await withSettingsFile(configPath, shared, () => (kind === "found" ? found : grow)(setup, deploymentId));
   if (output.json) {
     output.object({ kind, deploymentId, masters, data, ...(path === undefined ? {} : { path }) });
     return;
@@ -126,7 +126,7 @@ function withPort(word: string): string {
   return /^[^:]*:[^:]*$/.test(word) ? word : hostPortText(word.replace(/^\[(.*)\]$/, "$1"), MASTER_PORT);
 }
 
-async function idToFound({ data, named }: Order): Promise<number> {
+async function idToFound({ data, named }: Setup): Promise<number> {
   const stored = await readServeFile(data);
   if (stored?.mode === "single") {
     throw refusal(`${data} holds a deployment of one process: keep its data with drumline cluster grow`);
@@ -139,7 +139,7 @@ async function idToFound({ data, named }: Order): Promise<number> {
   return stored?.deploymentId ?? named ?? newDeploymentId(createRealEnv().random);
 }
 
-async function idToGrow({ data, named }: Order): Promise<number> {
+async function idToGrow({ data, named }: Setup): Promise<number> {
   const stored = await readServeFile(data);
   if (stored === undefined || !(await hasMaster(data))) {
     throw refusal(`${data} holds no deployment: check --data, or begin an empty one with drumline cluster found`);
@@ -166,7 +166,7 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
  * started on this directory first, and is waiting. That process holds the directory's lock. But the lock is needed here
  * only to write serve.json, which that process has already written.
  */
-async function found({ data, first }: Order, deploymentId: number): Promise<void> {
+async function found({ data, first }: Setup, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
     const lock = await lockServeDirectory(data);
     try {
@@ -186,7 +186,7 @@ async function found({ data, first }: Order, deploymentId: number): Promise<void
   await writeGrowth(data, { version: 1, kind: "found", master: first, step: "order", lineageBefore: 0, lineage: 0 });
 }
 
-async function grow({ data, first, beforeMove }: Order, deploymentId: number): Promise<void> {
+async function grow({ data, first, beforeMove }: Setup, deploymentId: number): Promise<void> {
   const lock = await lockServeDirectory(data).catch((error: unknown) => {
     if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED") throw error;
     error.message += ": stop it first";

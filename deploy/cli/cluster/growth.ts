@@ -48,15 +48,15 @@ export async function carryOutGrowth(
   options: GrowthOptions,
 ): Promise<FaultToleranceStatus | undefined> {
   const { data, admin, masters, logger, signal } = options;
-  let hasOrders = growth.step === "copy";
+  let hasRequested = growth.step === "copy";
   let said = "";
   while (!signal.aborted) {
     let waiting: string;
     try {
-      if (!hasOrders) {
-        await giveOrders(growth, options);
+      if (!hasRequested) {
+        await sendRequests(growth, options);
         await writeGrowth(data, { ...growth, step: "copy" });
-        hasOrders = true;
+        hasRequested = true;
       }
       const progress = assessFaultTolerance(masters, await fetchDeploymentFacts(admin));
       if (progress.complete) {
@@ -78,7 +78,10 @@ export async function carryOutGrowth(
  * Sends the admin requests that add the masters, and create the keyspace or add voters. Rejects with the reason if a
  * request cannot be made yet.
  */
-async function giveOrders({ kind }: PendingGrowth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
+async function sendRequests(
+  { kind }: PendingGrowth,
+  { admin, masters, shards, storage }: GrowthOptions,
+): Promise<void> {
   const hosts = await admin.hosts();
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);

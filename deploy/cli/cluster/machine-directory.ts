@@ -15,7 +15,7 @@ import { readGrowth } from "./growth-file.js";
 import type { MachineSettings } from "./machine-settings.js";
 import { machineOf } from "./machines.js";
 
-const LOOK_AGAIN_MS = 100;
+const POLL_MS = 100;
 
 /**
  * Checks that this machine may use the directory, and writes serve.json if it is new. The caller must hold the lock of
@@ -61,7 +61,7 @@ export async function waitForDirectoryLocks(data: string, limitMs: number): Prom
       } catch (error) {
         if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
       }
-      await sleep(LOOK_AGAIN_MS);
+      await sleep(POLL_MS);
     }
   }
 }

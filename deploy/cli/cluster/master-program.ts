@@ -91,8 +91,8 @@ async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
 
 function whyWaiting(known: KnownMasters | undefined, others: readonly string[]): string {
   if (known === undefined) {
-    const order = "a deployment begins with drumline cluster found or drumline cluster grow on its first machine";
-    return `no master answers at ${others.join(", ")} (do the certificates match?); ${order}`;
+    const hint = "a deployment begins with drumline cluster found or drumline cluster grow on its first machine";
+    return `no master answers at ${others.join(", ")} (do the certificates match?); ${hint}`;
   }
   if (!known.led) return "the other masters have no leader";
   if (known.members.some((member) => member.raftAddress === raftAddress)) {

@@ -70,8 +70,8 @@ export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, ro
     const state = paint(HOST_STYLE[host.state] ?? "yellow", host.state.padEnd(12));
     return `  ${host.name.padEnd(8)}${state} ${String(host.replicas).padStart(3)} replicas, leads ${host.leaders}`;
   });
-  const room = screenRows - ROWS_ABOVE - hosts.length;
-  const isSmall = Math.ceil(status.shards.length / perLine) > room;
+  const freeRows = screenRows - ROWS_ABOVE - hosts.length;
+  const isSmall = Math.ceil(status.shards.length / perLine) > freeRows;
   const shown = isSmall ? status.shards.filter((shard) => shard.state !== "healthy") : status.shards;
   const cells = shown.map((shard) => renderShard(shard, paint));
   const rows = isSmall ? [`  ${status.shards.length - shown.length} of ${status.shards.length} shards healthy`] : [];

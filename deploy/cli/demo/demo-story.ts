@@ -276,7 +276,7 @@ export class DemoStory {
 
   /**
    * Makes the state machines of the busiest host hang. The host continues reporting and voting, but applies nothing
-   * (demo-app.ts). Resolves to the time until its replicas were replaced. A restart then cures it.
+   * (demo-app.ts). Resolves to the time until its replicas were replaced. A restart then fixes it.
    */
   async #hangHost(): Promise<number> {
     const { victim, leaders } = await this.#busiestHost();
@@ -292,7 +292,7 @@ export class DemoStory {
     this.#view.done(`the state machines of ${victim.name} hang: its leaders hand over, and the masters see it stalled`);
     this.#view.phase(`repairing: the stalled replicas of ${victim.name} are replaced`);
     const isReplaced = async (): Promise<boolean> => {
-      for (const state of await this.#strength()) {
+      for (const state of await this.#replication()) {
         if (typeof state === "string") throw new Error(state);
         if (state.some(({ hostId }) => hostId === victim.hostId)) return false;
       }
@@ -341,7 +341,7 @@ export class DemoStory {
   async #countFullyReplicated(): Promise<number> {
     const seen = new Set<number>();
     const hasSeenAll = async (): Promise<boolean> => {
-      for (const [at, state] of (await this.#strength()).entries()) if (typeof state !== "string") seen.add(at);
+      for (const [at, state] of (await this.#replication()).entries()) if (typeof state !== "string") seen.add(at);
       return seen.size === this.#shardIds.length;
     };
     await this.#soft("every shard is fully replicated", hasSeenAll, { sinceMs: 0, limitMs: 20_000 });
@@ -358,14 +358,14 @@ export class DemoStory {
     return this.#cluster.liveHosts.map((host) => host.apiAddress);
   }
 
-  async #strength(): Promise<ReturnType<typeof votersIfFullyReplicated>[]> {
+  async #replication(): Promise<ReturnType<typeof votersIfFullyReplicated>[]> {
     const infos = await this.#views.infos(this.#hostAddresses());
     return this.#shardIds.map((shardId) => votersIfFullyReplicated(shardId, this.#options.voters, infos));
   }
 
   /** True if all shards have all their voters. Otherwise throws the first reason, so that a timeout can report it. */
   async #isFullyReplicated(): Promise<boolean> {
-    const why = (await this.#strength()).find((state) => typeof state === "string");
+    const why = (await this.#replication()).find((state) => typeof state === "string");
     if (typeof why === "string") throw new Error(why);
     return true;
   }

@@ -161,7 +161,7 @@ function rowsOf(lines: readonly string[], columns: number): number {
 function reportLines(r: DemoReport): string[] {
   const goal = `election timeout ${r.electionTimeoutMs} ms, goal at most ${3 * r.electionTimeoutMs} ms`;
   const finished = `${r.operationsContinued} of ${r.operationsAtFailover} open operations finished`;
-  const strength = `${r.shardsAtStrength} of ${r.shards}, replicas ${r.replicasEqual ? "equal" : "differ"}`;
+  const replication = `${r.shardsAtStrength} of ${r.shards}, replicas ${r.replicasEqual ? "equal" : "differ"}`;
   const writes = `${r.ackedWrites} acknowledged, ${r.unknownWrites} unknown, ${r.lostWrites} lost`;
   return [
     "",
@@ -171,7 +171,7 @@ function reportLines(r: DemoReport): string[] {
     `  largest gap between writes   ${r.maxWriteGapMs} ms, at the ${r.maxWriteGapDuring} (${goal})`,
     `  hanging host replaced after  ${seconds(r.hangRepairedMs)}, largest gap between writes ${r.hangWriteGapMs} ms`,
     `  writes                       ${writes}, ${r.doubleWrites} double`,
-    `  shards fully replicated      ${strength}`,
+    `  shards fully replicated      ${replication}`,
     "",
   ];
 }

@@ -19,7 +19,7 @@ import type { Output } from "../common/output.js";
 
 /** The path leads out of dist, where this file runs, because the script exists only in the source folder. */
 const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
-const DEFAULT_CLIENTS: readonly Order[] = [
+const DEFAULT_CLIENTS: readonly CertificateSpec[] = [
   { kind: "client", name: ADMIN_CERTIFICATE, more: ["admin"], isDefault: true },
   { kind: "client", name: "client", more: ["data"], isDefault: true },
 ];
@@ -39,7 +39,7 @@ export interface CertificatesFlags {
   readonly client?: readonly string[];
 }
 
-interface Order {
+interface CertificateSpec {
   readonly kind: "host" | "client";
   readonly name: string;
   /** Further names of a machine, or the role of a client. */
@@ -51,7 +51,7 @@ interface Order {
 }
 
 /** Properties that are read from the certificate that is being renewed. */
-type Existing = Pick<Order, "kind" | "more">;
+type Existing = Pick<CertificateSpec, "kind" | "more">;
 
 /**
  * The error for a certificate that was not made. It overrides the standard message and hint of
@@ -78,13 +78,13 @@ export async function runCertificates(
   if (machines.length === 0 && flags.client === undefined) {
     throw invalid("the machines are missing: drumline certificates DIRECTORY a b c");
   }
-  const orders = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
-  checkNames(orders);
+  const specs = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
+  checkNames(specs);
   await prepare(directory);
-  for (const order of orders) {
-    const { kind, name } = order;
+  for (const spec of specs) {
+    const { kind, name } = spec;
     const before = existingOf(directory, name);
-    const more = order.isDefault && before?.kind === kind ? before.more : order.more;
+    const more = spec.isDefault && before?.kind === kind ? before.more : spec.more;
     await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
       const why = String(Object(error).stderr ?? "").trim() || errorText(error);
       throw new NotMade(`the certificate of ${name} was not made: ${why}`);
@@ -105,7 +105,7 @@ export async function runCertificates(
 }
 
 /** Parses a machine argument: "a", "a,b,c", or one machine with further names: "a=a.example,10.0.0.1". */
-function machinesOf(word: string): Order[] {
+function machinesOf(word: string): CertificateSpec[] {
   const at = word.indexOf("=");
   const names = at < 0 ? splitList(word) : [word.slice(0, at)];
   const more = at < 0 ? [] : splitList(word.slice(at + 1));
@@ -121,7 +121,7 @@ function isMachineName(name: string): boolean {
   return isName || (isIP(name) !== 0 && !name.includes("%"));
 }
 
-function clientOf(word: string): Order {
+function clientOf(word: string): CertificateSpec {
   const [name = "", role = "data", ...rest] = word.split("=");
   if (!NAME.test(name) || !isRole(role) || rest.length > 0) {
     throw invalid(
@@ -165,9 +165,9 @@ function existingOf(directory: string, name: string): Existing | undefined {
   return { kind: "host", more };
 }
 
-function checkNames(orders: readonly Order[]): void {
+function checkNames(specs: readonly CertificateSpec[]): void {
   const seen = new Set<string>();
-  for (const { name } of orders) {
+  for (const { name } of specs) {
     if (name.length > NAME_CHARS_MAX) {
       throw invalid(
         `${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`,

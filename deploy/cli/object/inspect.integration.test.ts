@@ -24,7 +24,7 @@ import { showErrors } from "./errors.js";
 import { callObject, getObject } from "./inspect.js";
 import { listObjects } from "./repair.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const TIMEOUT = { timeoutMs: HANG_MS };
 const ALL = { keyspace: "main", type: undefined, key: undefined };
 
 const Order = defineObject("order", {
@@ -57,18 +57,18 @@ async function open(t: TestContext, modules: readonly ObjectDefinition[][], opti
   const admin = new MasterClient(
     deployment.members.map(({ apiAddress }) => apiAddress),
     {},
-    PATIENT,
+    TIMEOUT,
   );
   t.after(() => admin.close());
   await eventually("the keyspace is accepted", () =>
     admin.createKeyspace("main", { app: "shop", shards: 2, voters: hosts.length }),
   );
-  await admin.waitForKeyspace("main", PATIENT);
+  await admin.waitForKeyspace("main", TIMEOUT);
   const said: string[] = [];
   const callOf = (json: boolean) => {
     const say = (text: string): number => said.push(text);
     const output = Object.assign(new Output(json), { line: say, note: say });
-    return { output, admin, access: new Access({}), configPath: undefined, ...PATIENT };
+    return { output, admin, access: new Access({}), configPath: undefined, ...TIMEOUT };
   };
   const told = async (code: Promise<unknown>): Promise<string> => `${(await code) ?? 0}: ${said.splice(0).join("\n")}`;
   return { hosts, said, told, call: callOf(false), jsonCall: callOf(true) };
@@ -148,8 +148,8 @@ test("states, arguments and exceptions need role admin", async (t) => {
   const { hosts } = await open(t, [[Order]], { mutualTls, tokenFile });
   const address = hosts[0]?.apiAddress ?? "";
   const accessOf = (role: string) => ({ tls: { caFile: mutualTls.caFile }, token: tokenOf(role) });
-  const operator = await connect(address, { ...accessOf("operate"), ...PATIENT });
-  const admin = await connect(address, { ...accessOf("admin"), ...PATIENT });
+  const operator = await connect(address, { ...accessOf("operate"), ...TIMEOUT });
+  const admin = await connect(address, { ...accessOf("admin"), ...TIMEOUT });
   const direct = new HostClient(address, accessOf("operate"));
   t.after(() => [operator, admin, direct].map((client) => client.close()));
   await operator.object<typeof Order>("order", "a").tell("b", "a secret");
@@ -167,7 +167,7 @@ test("states, arguments and exceptions need role admin", async (t) => {
   const denied = codeIs("DL_ERR_PERMISSION_DENIED");
   await assert.rejects(operator.errors(), denied);
   await assert.rejects(operator.inspect("order", "b"), denied);
-  await assert.rejects(direct.callObject(operationCall(1, "failedCalls", { shardIds: [1, 2] }), PATIENT), denied);
+  await assert.rejects(direct.callObject(operationCall(1, "failedCalls", { shardIds: [1, 2] }), TIMEOUT), denied);
 });
 
 test("a name that only some hosts know is not reported as the caller's mistake", async (t) => {
@@ -185,7 +185,7 @@ test("a name that only some hosts know is not reported as the caller's mistake",
   const { hosts } = await open(t, [[Old], [New, Coupon]]);
   const [old] = hosts;
   assert.ok(old !== undefined);
-  const client = await connect(old.apiAddress, PATIENT);
+  const client = await connect(old.apiAddress, TIMEOUT);
   const direct = new HostClient(old.apiAddress);
   const server = await serveObjects(old, { address: "127.0.0.1:0" });
   t.after(() => Promise.all([client.close(), direct.close(), server.close()]));
@@ -197,10 +197,10 @@ test("a name that only some hosts know is not reported as the caller's mistake",
     message: /rolling deployment/,
   };
   await eventually("the old host has heard of the new one", () =>
-    assert.rejects(direct.callObject(call, PATIENT), deploying).then(() => true),
+    assert.rejects(direct.callObject(call, TIMEOUT), deploying).then(() => true),
   );
-  await assert.rejects(direct.callObject({ ...call, name: "refnd" }, PATIENT), { code: "DL_ERR_INVALID_ARGUMENT" });
-  await assert.rejects(direct.listObjects({ shardId: 1, type: "coupon", limit: 1 }, PATIENT), deploying);
+  await assert.rejects(direct.callObject({ ...call, name: "refnd" }, TIMEOUT), { code: "DL_ERR_INVALID_ARGUMENT" });
+  await assert.rejects(direct.listObjects({ shardId: 1, type: "coupon", limit: 1 }, TIMEOUT), deploying);
   assert.equal((await fetch(`http://${server.address}/main/order/a/refnd`)).status, 404);
   const object = client.object<typeof New>("order", "a");
   assert.equal(await object.total(), 7);

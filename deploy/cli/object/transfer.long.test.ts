@@ -20,7 +20,7 @@ import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { Output } from "../common/output.js";
 import { exportObjects, importObjects, type TransferFlags } from "./transfer.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const TIMEOUT = { timeoutMs: HANG_MS };
 const Account = defineObject("account", {
   initial: () => ({ n: 0 }),
   commands: { add: ({ state }) => ++state.n },
@@ -40,20 +40,20 @@ async function open(t: TestContext) {
   const host = await openHost(Account, Coupon);
   const addresses = deployment.members.map(({ apiAddress }) => apiAddress);
   const masters = new MasterClient(addresses);
-  const admin = new MasterClient(addresses, {}, PATIENT);
+  const admin = new MasterClient(addresses, {}, TIMEOUT);
   t.after(() => Promise.all([masters.close(), admin.close()]));
   await eventually("the keyspace is accepted", () =>
-    masters.createKeyspace("main", { app: "shop", shards: 2, voters: 1, ...PATIENT }),
+    masters.createKeyspace("main", { app: "shop", shards: 2, voters: 1, ...TIMEOUT }),
   );
-  await masters.waitForKeyspace("main", PATIENT);
-  const client = await connect(host.address, PATIENT);
+  await masters.waitForKeyspace("main", TIMEOUT);
+  const client = await connect(host.address, TIMEOUT);
   t.after(() => client.close());
   const said: string[] = [];
   const output = Object.assign(new Output(false), {
     line: (text: string) => said.push(text),
     note: (text: string) => said.push(text),
   });
-  const call = { output, admin, access: new Access({}), configPath: undefined, ...PATIENT };
+  const call = { output, admin, access: new Access({}), configPath: undefined, ...TIMEOUT };
   let files = 0;
   const importLines = async (lines: readonly string[], flags: TransferFlags = {}): Promise<string> => {
     const file = deployment.pathOf(`${++files}.jsonl`);

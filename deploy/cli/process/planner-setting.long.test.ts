@@ -13,7 +13,7 @@ import { DrumlineProcess } from "../local/child-process.js";
 import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));
-const PATIENT = { timeoutMs: HANG_MS };
+const TIMEOUT = { timeoutMs: HANG_MS };
 const MODULE = `export function plan({ hosts, shards }) {
   const voters = hosts.filter(({ labels }) => labels.name === "b").map(({ hostId }) => hostId);
   return shards.map(({ shardId }) => ({ shardId, voters }));
@@ -37,7 +37,7 @@ test("plan reports a missing module, then an impossible placement, and a valid p
   const masters = new MasterClient(apiAddress);
   t.after(() => masters.close());
   await host("a");
-  const request = { app: "kv", key: "k", voters: 1, place: ["balance=planner"], ...PATIENT };
+  const request = { app: "kv", key: "k", voters: 1, place: ["balance=planner"], ...TIMEOUT };
   await eventually("the host takes a shard", () => masters.createShard(request).catch(() => undefined), HANG_MS);
   const planSays = (text: RegExp) => {
     const plan = () => promisify(execFile)(process.execPath, [MAIN, "--master", apiAddress, "--timeout", "2m", "plan"]);
@@ -47,8 +47,8 @@ test("plan reports a missing module, then an impossible placement, and a valid p
   await writeFile(module, MODULE);
   await planSays(/the planner wants 0 voters/);
   const { hostId } = await host("b");
-  const isThere = async () => (await masters.shard(1, PATIENT)).replicas.every((replica) => replica.hostId === hostId);
+  const isThere = async () => (await masters.shard(1, TIMEOUT)).replicas.every((replica) => replica.hostId === hostId);
   await eventually("the shard has moved", isThere, HANG_MS);
-  const kinds = (await masters.events(PATIENT)).map(({ kind }) => kind);
+  const kinds = (await masters.events(TIMEOUT)).map(({ kind }) => kind);
   assert.ok(kinds.includes("planner.failed") && kinds.includes("planner.recovered"), kinds.join());
 });

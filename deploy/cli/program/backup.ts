@@ -70,7 +70,7 @@ function addRestoreVerb(program: Command, run: Run): void {
 
 /** Adds the subcommands of `keyspace` that resume or promote a keyspace that was restored from a backup. */
 export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
-  const ordered = (command: Command): Command =>
+  const withOptions = (command: Command): Command =>
     command
       .option(...REASON)
       .option("--dry-run", "only show the effect (the default without --yes)")
@@ -84,10 +84,10 @@ export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
       await printPlan(output, { name: promoteAs ?? name, dryRun: options.dryRun, plan });
       return reportConfirmation(output, flags);
     })();
-  ordered(keyspace.command("resume <copy>"))
+  withOptions(keyspace.command("resume <copy>"))
     .description("resume the paused alarms and messages of a keyspace created by `restore --as`")
     .action((name: string, flags: AdminRequestFlags) => change(name, undefined, flags));
-  ordered(keyspace.command("promote <copy>"))
+  withOptions(keyspace.command("promote <copy>"))
     .description("resume a restored keyspace, and turn it into an ordinary keyspace that clients can discover")
     .option("--as <name>", "rename the keyspace, for example to replace a deleted one")
     .action((name: string, flags: AdminRequestFlags & { readonly as?: string }) =>

@@ -4,7 +4,7 @@ import type { ClusterFlags } from "../cluster/found-and-grow.js";
 import type { Run } from "../common/call.js";
 import { configuredMasters } from "../common/masters.js";
 
-const ORDERS = {
+const DESCRIPTIONS = {
   found: "create a new deployment in an empty data directory on its first machine",
   grow: "convert a stopped single-process deployment into the first machine of a cluster",
 } as const;
@@ -22,7 +22,7 @@ export function addClusterVerbs(program: Command, run: Run): void {
   for (const kind of ["found", "grow"] as const) {
     cluster
       .command(kind)
-      .description(`${ORDERS[kind]}, and write drumline.yaml`)
+      .description(`${DESCRIPTIONS[kind]}, and write drumline.yaml`)
       .option("--data <dir>", "data directory of the first machine in --masters")
       .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
       .option("--nats <list>", "external NATS servers (default: `serve` runs nats-server next to each master)")

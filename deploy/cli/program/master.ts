@@ -8,16 +8,16 @@ import { defineBackupCreateCommand } from "./backup.js";
 
 /** Adds the subcommands (verbs) of `drumline master`, such as `add` and `recover`. */
 export function addMasterVerbs(master: Command, run: Run): void {
-  ordered(master.command("add <address>"))
+  withRequestOptions(master.command("add <address>"))
     .description("add a master by its Raft address (host:port or port); start it afterwards")
     .option("--wait", "wait until the new master is a voter")
     .option("--yes", "accepted for symmetry with remove and replace; not needed")
     .action((address: string, flags: MasterChangeFlags) => run((call) => addMaster(call, address, flags))());
-  ordered(master.command("remove <address>"))
+  withRequestOptions(master.command("remove <address>"))
     .description("remove a master permanently (without --yes: only show the effect, and fail)")
     .option("--yes", "confirm the change")
     .action((address: string, flags: MasterChangeFlags) => run((call) => removeMaster(call, address, flags))());
-  ordered(master.command("replace <old> [new]"))
+  withRequestOptions(master.command("replace <old> [new]"))
     .description("replace a master, at another address, or at the same one after its disk was lost")
     .option("--wait", "wait until the new master is a voter")
     .option("--yes", "confirm the change")
@@ -29,7 +29,7 @@ export function addMasterVerbs(master: Command, run: Run): void {
     .description("show all masters: leader, voters, and how far each has caught up")
     .action(run(showMasters));
   defineBackupCreateCommand(master.command("backup"), run);
-  ordered(master.command("recover"))
+  withRequestOptions(master.command("recover"))
     .description("recover after a permanent loss of most masters; pass --data and --ports of the surviving master")
     .option("--from <dir>", "restore this backup of shard 0 into an empty --data")
     .option("--survivor", "make the stopped master in --data the only master")
@@ -46,7 +46,7 @@ export function addMasterVerbs(master: Command, run: Run): void {
     );
 }
 
-function ordered(command: Command): Command {
+function withRequestOptions(command: Command): Command {
   return command
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
     .option("--dry-run", "only show the effect");

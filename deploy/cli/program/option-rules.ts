@@ -65,7 +65,7 @@ const PLACE = notWith("place", "no-place");
 const DIRECT = notWith("master", "api", warning);
 const ONE_SHARD = notZero("shard", "expected the id or the name of a shard; leave it out to see all shards");
 const DATA = [...LOCAL, notEmpty("data", "expected a directory"), notEmpty("wal-dir", "expected a directory")];
-const ORDER = unused("master", "timeout");
+const FOUND_OR_GROW = unused("master", "timeout");
 const LIMITS = ["copies", "copies-per-host", "restarts-per-host", "requests-per-host"];
 const BACKUP = [
   notZero("keep", "so all backups are kept", warning),
@@ -84,8 +84,8 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   broker: [...LOCAL, notEmpty("host", "so the broker listens on all addresses", warning)],
   completion: [...LOCAL, ...unused("json")],
   init: unused("master", "timeout"),
-  "cluster found": ORDER,
-  "cluster grow": ORDER,
+  "cluster found": FOUND_OR_GROW,
+  "cluster grow": FOUND_OR_GROW,
   master: PROCESS,
   nodehost: PROCESS,
   serve: PROCESS,

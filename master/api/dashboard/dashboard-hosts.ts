@@ -120,13 +120,13 @@ function sortKey(name: string): string {
 }
 
 function cellOf(host: ReturnType<typeof toHostMessages>[number]): HostCell {
-  const { hostId, labels, state, wanted: order, reason, members, load, version, startedAtMs, silentMs } = host;
+  const { hostId, labels, state, wanted: wantedState, reason, members, load, version, startedAtMs, silentMs } = host;
   return {
     hostId,
     zone: labels["zone"] ?? host.region,
     machine: labels["machine"] ?? "",
     state,
-    wanted: order,
+    wanted: wantedState,
     reason: reason.slice(0, REASON_LENGTH_MAX),
     version,
     startedAtMs,

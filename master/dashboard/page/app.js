@@ -149,7 +149,7 @@ function linksToOthers() {
 function onField({ target }) {
   const { param } = target.dataset;
   if (param === undefined) return;
-  // Read at once, because a refresh may reset the field.
+  // Read immediately, because a refresh may reset the field.
   const { value } = target;
   const page = place().name;
   clearTimeout(state.typing);

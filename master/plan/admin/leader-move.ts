@@ -93,13 +93,13 @@ function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderC
   return { kind: "host", state: ctx.evacuationReason(hostId) ?? ctx.host(hostId)?.state ?? "Unknown" };
 }
 
-interface Ordered {
+interface RequestedTransfers {
   readonly actions: readonly PlannedAction[];
   readonly notDone: readonly WaitsForShard[];
 }
 
 /** Plans the leader transfers that operators have requested and that are still open. */
-export function transferRequestedLeaders(ctx: PlanContext): Ordered {
+export function transferRequestedLeaders(ctx: PlanContext): RequestedTransfers {
   const actions: PlannedAction[] = [];
   const notDone: WaitsForShard[] = [];
   for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.requestedLeaders ?? []) : []) {

@@ -1,5 +1,5 @@
 /**
- * Tests the orders that move one replica or one leadership, in the small world. Each order is carried out or refused
+ * Tests the requests that move one replica or one leadership, in the small world. Each is carried out or refused
  * with its reason, keeps the quorum (M1), and is not reverted by balancing.
  */
 import assert from "node:assert/strict";
@@ -35,15 +35,15 @@ function hostIdsOf(world: World, shardId: number): string[] {
 }
 
 function move(world: World, from: string, to: string, shardId = 1): string {
-  const order = { shardId, from, to, why: "test (by ann)" };
-  const { command, against } = requestMove(world.view(), order);
+  const request = { shardId, from, to, why: "test (by ann)" };
+  const { command, against } = requestMove(world.view(), request);
   assert.ok(command !== undefined);
   assert.equal(world.commit(command).code, "ok");
-  const again = requestMove(world.view(), order);
+  const again = requestMove(world.view(), request);
   assert.deepEqual(
     [again.command, again.operationId],
     [undefined, world.state.nextOperationId - 1],
-    "a repeated order",
+    "a repeated request",
   );
   return against;
 }
@@ -75,15 +75,15 @@ test("M1: a move is refused while the shard has no quorum to spare, and while th
   quiet(world);
   const [from = "", lost = ""] = voterHosts(world);
   const to = freeHost(world);
-  const order = () => requestMove(world.view(), { shardId: 1, from, to, why: "" });
+  const request = () => requestMove(world.view(), { shardId: 1, from, to, why: "" });
   world.kill(Number(lost.slice(1)));
   world.run(TIMING.suspectMs + 1_000);
   world.kill(Number(voterHosts(world)[2]?.slice(1)));
   world.run(TIMING.suspectMs + 1_000);
-  assert.throws(order, refuses("DL_ERR_SHARD_NOT_READY", /no leader/));
+  assert.throws(request, refuses("DL_ERR_SHARD_NOT_READY", /no leader/));
   world.start(Number(voterHosts(world)[2]?.slice(1)));
   assert.ok(world.runUntil(() => world.state.operations.size > 0, LONG_MS));
-  assert.throws(order, refuses("DL_ERR_OPERATION_OPEN", /\(replace\) of shard 1 is open/));
+  assert.throws(request, refuses("DL_ERR_OPERATION_OPEN", /\(replace\) of shard 1 is open/));
   settled(world);
 });
 
@@ -93,24 +93,24 @@ test("a move is refused if the host, a placement rule, a hold or a pause forbids
   settled(world);
   quiet(world);
   const [from = ""] = voterHosts(world);
-  const order =
+  const request =
     (to: string, shardId = 1) =>
     () =>
       requestMove(world.view(), { shardId, from, to, why: "" });
   const zoneOf = (hostId: string) => world.hosts.get(hostId)?.labels["zone"];
   const free = [...world.hosts.keys()].filter((hostId) => !voterHosts(world).includes(hostId));
   const crowded = free.find((hostId) => zoneOf(hostId) !== zoneOf(from) && hostId !== "h6") ?? "";
-  assert.throws(order(crowded), refuses("DL_ERR_UNSAFE", /with a label zone that another voter has/));
-  assert.throws(order(voterHosts(world)[1] ?? ""), refuses("DL_ERR_UNSAFE", /holds a replica of the shard/));
-  assert.throws(order("h6"), refuses("DL_ERR_UNSAFE", /h6 is (without disk=ssd|with a label)/));
-  assert.throws(order("h9"), refuses("DL_ERR_HOST_NOT_FOUND", /h9/));
-  assert.throws(order(crowded, 9), refuses("DL_ERR_SHARD_NOT_FOUND", /shard 9/));
+  assert.throws(request(crowded), refuses("DL_ERR_UNSAFE", /with a label zone that another voter has/));
+  assert.throws(request(voterHosts(world)[1] ?? ""), refuses("DL_ERR_UNSAFE", /holds a replica of the shard/));
+  assert.throws(request("h6"), refuses("DL_ERR_UNSAFE", /h6 is (without disk=ssd|with a label)/));
+  assert.throws(request("h9"), refuses("DL_ERR_HOST_NOT_FOUND", /h9/));
+  assert.throws(request(crowded, 9), refuses("DL_ERR_SHARD_NOT_FOUND", /shard 9/));
   const away = () => requestMove(world.view(), { shardId: 1, from: crowded, to: "h6", why: "" });
   assert.throws(away, refuses("DL_ERR_INVALID_ARGUMENT", /has no replica on/));
   world.commit({ kind: "holdShard", shardId: 1, untilMs: world.nowMs + 1e9, reason: "mine", atMs: 0 });
-  assert.throws(order(crowded), refuses("DL_ERR_REJECTED", /held by an operator: mine/));
+  assert.throws(request(crowded), refuses("DL_ERR_REJECTED", /held by an operator: mine/));
   world.commit({ kind: "setScheduler", paused: true, reason: "night", atMs: 0 });
-  assert.throws(order(crowded), refuses("DL_ERR_REJECTED", /paused: night/));
+  assert.throws(request(crowded), refuses("DL_ERR_REJECTED", /paused: night/));
 });
 
 test("a non-voting member moves only where a rule wants it", () => {
@@ -121,9 +121,9 @@ test("a non-voting member moves only where a rule wants it", () => {
   const readers = (): string[] => [...(world.shards.get(1)?.membership.nonVotings.values() ?? [])];
   const [reader = ""] = readers();
   const other = reader === "h5" ? "h6" : "h5";
-  const order = (to: string) => () => requestMove(world.view(), { shardId: 1, from: reader, to, why: "" });
+  const request = (to: string) => () => requestMove(world.view(), { shardId: 1, from: reader, to, why: "" });
   const plain = ["h1", "h2", "h3", "h4"].find((hostId) => !voterHosts(world).includes(hostId)) ?? "";
-  assert.throws(order(plain), refuses("DL_ERR_UNSAFE", /no placement rule allows it/));
+  assert.throws(request(plain), refuses("DL_ERR_UNSAFE", /no placement rule allows it/));
   assert.equal(move(world, reader, other), "");
   settled(world);
   assert.deepEqual(readers(), [other]);
@@ -165,16 +165,16 @@ test("the leadership goes to the named host, and balancing does not take it away
   const world = World.ready(4, many(12), () => ({}), { ...CONFIG, coolMs });
   settled(world);
   quiet(world);
-  // Each order makes the leaders more uneven, which balancing would correct at once.
-  const orders = new Map<number, number>();
+  // Each request makes the leaders more uneven, which balancing would correct immediately.
+  const requests = new Map<number, number>();
   for (const shardId of world.shards.keys()) {
     if (!voterHosts(world, shardId).includes("h1")) continue;
     const { replicaId, leads } = requestLeader(world.view(), shardId, "h1");
-    if (!leads) orders.set(shardId, replicaId);
+    if (!leads) requests.set(shardId, replicaId);
   }
-  assert.ok(orders.size >= 4);
-  world.requestedLeaders = orders;
-  const all = (): boolean => [...orders.keys()].every((shardId) => leaderHost(world, shardId) === "h1");
+  assert.ok(requests.size >= 4);
+  world.requestedLeaders = requests;
+  const all = (): boolean => [...requests.keys()].every((shardId) => leaderHost(world, shardId) === "h1");
   assert.ok(world.runUntil(all, 30_000));
   world.requestedLeaders = new Map();
   world.run(coolMs - 5_000);
@@ -188,17 +188,17 @@ test("a leadership is refused where the planner would take it away again", () =>
   const world = World.ready(5, [{ placement: ["leader=zone=a"] }, {}], (i) => ({ zone: i <= 3 ? "a" : "b" }));
   settled(world);
   quiet(world);
-  const order =
+  const request =
     (hostId: string, shardId = 2) =>
     () =>
       requestLeader(world.view(), shardId, hostId);
   const outside = voterHosts(world).find((hostId) => ["h4", "h5"].includes(hostId)) ?? "";
-  assert.throws(order(outside, 1), refuses("DL_ERR_UNSAFE", /rule leader=zone=a/));
-  assert.throws(order(freeHost(world, 2)), refuses("DL_ERR_INVALID_ARGUMENT", /no voter on/));
+  assert.throws(request(outside, 1), refuses("DL_ERR_UNSAFE", /rule leader=zone=a/));
+  assert.throws(request(freeHost(world, 2)), refuses("DL_ERR_INVALID_ARGUMENT", /no voter on/));
   const other = voterHosts(world, 2).find((hostId) => hostId !== leaderHost(world, 2)) ?? "";
   world.commit({ kind: "setMaintenance", hostId: other, untilMs: world.nowMs + 1e6, reason: "", atMs: 0 });
-  assert.throws(order(other), refuses("DL_ERR_UNSAFE", /the host is in maintenance/));
-  // An order that was accepted before is not carried out either.
+  assert.throws(request(other), refuses("DL_ERR_UNSAFE", /the host is in maintenance/));
+  // A request that was accepted before is not carried out either.
   const m = world.shards.get(2)?.membership.voters ?? new Map();
   world.requestedLeaders = new Map([[2, [...m].find(([, hostId]) => hostId === other)?.[0] ?? 0]]);
   world.run(10_000);

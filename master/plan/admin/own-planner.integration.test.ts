@@ -38,7 +38,7 @@ test("balancing leaves such shards alone, admin requests move them, and lost mem
   move("h1", "h5");
   move("h2", "h6");
   quiet(world);
-  assert.deepEqual(placesOf(world, 1), ["h3", "h5", "h6"], "two share a zone, as ordered");
+  assert.deepEqual(placesOf(world, 1), ["h3", "h5", "h6"], "two share a zone, as requested");
 
   world.kill(3);
   settled(world);

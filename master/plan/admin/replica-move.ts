@@ -52,9 +52,9 @@ export interface AcceptedMove {
  * `requireChangeableShard`, DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and
  * DL_ERR_UNSAFE if the quorum, the placement rules or the new host forbid the move.
  */
-export function requestMove(view: PlanView, order: MoveRequest): AcceptedMove {
-  const { shardId, from, to, why } = order;
-  const repeated = repeatedMove(view, order);
+export function requestMove(view: PlanView, moveRequest: MoveRequest): AcceptedMove {
+  const { shardId, from, to, why } = moveRequest;
+  const repeated = repeatedMove(view, moveRequest);
   if (repeated !== undefined) return repeated;
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const facts = requireChangeableShard(ctx, shardId);
@@ -133,7 +133,7 @@ export function whyMoveForbidden(
   const taken = hostsWithReplicaOf(ctx, facts);
   if (taken.has(host.hostId)) return { kind: "taken", hostId: host.hostId };
   const staying = remainingVoterHosts(facts, oldMember);
-  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "order" as const };
+  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false, mark: "admin" as const };
   const unfit = whyHostCannotTakeReplica(ctx, host, request);
   if (unfit !== undefined) return { kind: "unfit", hostId: host.hostId, obstacle: unfit };
   return role === "nonVoting" && !isWantedThere(ctx, facts, oldMember, host)

@@ -40,7 +40,7 @@ test("retired shards are neither counted nor moved", () => {
   assert.ok(Math.min(...led) >= 2 && Math.max(...led) <= 4, `leaders ${led}`);
 });
 
-test("with automatic shards each host gets one to lead, and then balancing rests", () => {
+test("with automatic shards each host gets one to lead, and then balancing stops", () => {
   const world = World.ready(3);
   const spec = specOf({ name: "main" });
   world.commit({ kind: "createKeyspace", spec, shardIds: [0, 0, 0, 0], atMs: world.nowMs });

@@ -5,7 +5,7 @@
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterView } from "../../db/index.js";
 
-const LATELY_MS = 3_600_000;
+const RECENT_MS = 3_600_000;
 
 /** How many replica moves were completed, and how many of them soon followed another move of the same shard. */
 export interface RepeatedMoveCounts {
@@ -22,7 +22,7 @@ export function countRepeatedMoves({ history }: Pick<MasterView, "history">): Re
   for (const { kind, state, shardId, createdAtMs, updatedAtMs } of history) {
     if (kind !== "move" || state !== "done") continue;
     moves += 1;
-    if (createdAtMs - (last.get(shardId) ?? Number.NEGATIVE_INFINITY) < LATELY_MS) again += 1;
+    if (createdAtMs - (last.get(shardId) ?? Number.NEGATIVE_INFINITY) < RECENT_MS) again += 1;
     last.set(shardId, updatedAtMs);
   }
   return { moves, again };

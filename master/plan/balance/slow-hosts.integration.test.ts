@@ -105,7 +105,7 @@ test("hosts without measurements are not considered faster", () => {
   assert.ok(left.every((t) => t.to === "h2"));
 });
 
-test("a host that refuses writes gets no leaders until it has room again", () => {
+test("a host that refuses writes gets no leaders until it has free space again", () => {
   const world = paced(3, 4, 3);
   const host = world.host(1);
   host.disk = { ...host.disk, diskFull: true };

@@ -1,4 +1,4 @@
-/** The rule for room, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
+/** The capacity rule, with disks and with heaps: what is copied, what is relieved, and what `status` says. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runAllSteps } from "../../../shared/scheduling/sliced.js";
@@ -82,7 +82,7 @@ for (const name of ["disk", "heap"] as const) {
     assert.ok(s.run(30_000, () => s.world.whole));
   });
 
-  test(`${name}: a full host is named and relieved at once, by no more moves than it needs`, () => {
+  test(`${name}: a full host is named and relieved immediately, by no more moves than it needs`, () => {
     const s = new Sized(name, 5, many(10));
     const { hostId, replicas } =
       s.world.hosts.get(s.leading.view.reports.leaderOf(1, () => true)?.hostId ?? "") ?? assert.fail();
@@ -132,9 +132,9 @@ test("a transfer in progress still counts while its shard elects a leader", () =
   s.run(STEP_MS);
   const shard = s.world.shards.get(1) ?? assert.fail();
   const comingBytes = (): number => {
-    const room = new HostCapacity(s.leading.view.reports);
-    room.countSnapshotTransfer("h4", 1);
-    return room.comingBytes("h4", DISK);
+    const capacity = new HostCapacity(s.leading.view.reports);
+    capacity.countSnapshotTransfer("h4", 1);
+    return capacity.comingBytes("h4", DISK);
   };
   assert.equal(comingBytes(), LIMIT / 10);
   // With one voter left, the leader steps down.

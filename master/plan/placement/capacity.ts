@@ -63,7 +63,7 @@ export class HostCapacity {
     for (const account of this.#accountsOf(hostId)) {
       const { resource } = account;
       const need = this.#needOf(resource, hostId, shardId);
-      if (need === undefined || (need.peakBytes === 0 && (mark === "repair" || mark === "order"))) continue;
+      if (need === undefined || (need.peakBytes === 0 && (mark === "repair" || mark === "admin"))) continue;
       if (!fits(account, mark, need, UNKNOWN_NEED)) return { resource, isTemporary: false };
       if (!fits(account, mark, need, account)) lack = { resource, isTemporary: true };
     }
@@ -179,5 +179,5 @@ function fits(
   const isWithin = (at: CapacityThreshold, bytes: number): boolean =>
     gauge.usedBytes + assumedBytes + bytes <= resource.bytesAt(at, gauge, assumedBytes + bytes);
   if (!isWithin(mark, others.restBytes + need.restBytes)) return false;
-  return mark === "order" || (!gauge.isFull && isWithin("repair", others.peakBytes + need.peakBytes));
+  return mark === "admin" || (!gauge.isFull && isWithin("repair", others.peakBytes + need.peakBytes));
 }

@@ -10,7 +10,7 @@
  *   cover=rack=r1    a non-voting member on every host that matches and has no other member.
  *   leader=zone=a    prefers a leader on a host that matches.
  *   balance=off      balancing moves neither replicas nor leaders, because a program of the operator's does. Repairs
- *                    and drains go on.
+ *                    and drains continue.
  *   balance=planner  the same, and the operator's planner module decides (admin/planner-moves.ts).
  *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.

@@ -22,17 +22,17 @@ test("a transfer that does not fit is given up, and is repeated when there is sp
   await cluster.put(from, "ballast", "x".repeat(MB / 10), 1);
   await world.run(500);
   for (const number of voters()) cluster.host(number).requestSnapshot(1, { compactionOverhead: 0 });
-  const setRoom = (bytes: number): void =>
+  const setFreeSpace = (bytes: number): void =>
     showDisk(cluster.host(spare.number), { sizeBytes: 1e10, freeBytes: reservedFreeBytes(1e10) + bytes });
-  setRoom(0.15 * MB);
+  setFreeSpace(0.15 * MB);
   await world.run(500);
 
   const master = () => system.leader()?.master ?? assert.fail();
   const db = () => master().store.view();
   const move = () => {
-    const order = { shardId: 1, from: system.hostIdOf(from), to: system.hostIdOf(spare.number), why: "" };
+    const request = { shardId: 1, from: system.hostIdOf(from), to: system.hostIdOf(spare.number), why: "" };
     return world.until(
-      master().store.commit(requestMove(master().loop.view() ?? assert.fail(), order).command ?? assert.fail()),
+      master().store.commit(requestMove(master().loop.view() ?? assert.fail(), request).command ?? assert.fail()),
     );
   };
   await move();
@@ -40,7 +40,7 @@ test("a transfer that does not fit is given up, and is repeated when there is sp
   await world.when("the copy fails", () => failure() !== undefined, 20_000);
   assert.match(failure() ?? "", /a copy of shard 1, of 10\d kB or more, does not fit/);
 
-  setRoom(0.25 * MB);
+  setFreeSpace(0.25 * MB);
   await world.when(
     "its data is removed",
     () => master().reports.countOf(1) === 3 && db().operations.size === 0,

@@ -1,4 +1,7 @@
-/** Tests what the resources say about hosts and shards. room.test.ts tests what the planner does with that. */
+/**
+ * Tests what the resources say about hosts and shards.
+ * capacity.integration.test.ts tests what the planner does with that.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";

@@ -17,9 +17,9 @@ import { storageOf } from "../../../shared/types/storage.js";
  * - relief: above it, replicas are moved away. A move that spreads a shard's replicas better may fill a host up to
  *   here.
  * - repair: the limit for repairs and drains, and for the peak usage during every automatic transfer.
- * - order: above it, an admin request is refused. Between `repair` and this threshold, the request gets a warning.
+ * - admin: above it, an admin request is refused. Between `repair` and this threshold, the request gets a warning.
  */
-export type CapacityThreshold = "balance" | "relief" | "repair" | "order";
+export type CapacityThreshold = "balance" | "relief" | "repair" | "admin";
 export type ResourceName = "disk" | "heap";
 
 /** How much of one resource a host uses, according to its report. */
@@ -66,7 +66,7 @@ export interface Resource {
 /** The need that is assumed for a replica whose size is not known. */
 export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 
-const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, order: Number.POSITIVE_INFINITY };
+const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, admin: Number.POSITIVE_INFINITY };
 /**
  * The maximum size of a host's log. A repair normally leaves a share of the target's disk free (`DISK_SHARES`), but
  * never has to leave more than this, however large the disk is.
@@ -106,7 +106,7 @@ const LOG_DISK: Resource = {
 };
 
 const { nearlyFull, relieved, planned } = HEAP_SHARES;
-const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, order: planned };
+const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, admin: planned };
 /**
  * A safety factor for the heap that a new replica needs: a shard's reported heap use may be outdated by up to 1/16, and
  * the estimate itself may be too low by another 1/16.

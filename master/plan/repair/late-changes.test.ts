@@ -27,7 +27,7 @@ test("a voter on a dead host is not removed without a replacement, as the host m
   assert.equal(world.shards.get(1)?.membership.voters.size, 3);
 });
 
-test("an addition is given up at once if its host has a member by now", () => {
+test("an addition is given up immediately if its host has a member by now", () => {
   const world = World.ready(3, [{}]);
   const { confirmed, dataSets } = world.state.shards.get(1) ?? assert.fail();
   const { voters, lineage, configChangeIndex: cci } = confirmed ?? assert.fail();

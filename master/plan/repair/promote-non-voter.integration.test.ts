@@ -31,9 +31,9 @@ function loseVoter(world: World, hostId?: string): void {
 }
 
 /** Milliseconds until the shard has three live voters. */
-function strengthMs(world: World): number {
+function msUntilFullyReplicated(world: World): number {
   const fromMs = world.nowMs;
-  const strong = (): boolean => {
+  const isFullyReplicated = (): boolean => {
     const { membership, commit } = shardOf(world);
     const live = [...membership.voters].filter(([id, hostId]) => {
       const host = world.hosts.get(hostId);
@@ -41,7 +41,7 @@ function strengthMs(world: World): number {
     });
     return live.length >= 3;
   };
-  assert.ok(world.runUntil(strong, LONG_MS));
+  assert.ok(world.runUntil(isFullyReplicated, LONG_MS));
   return world.nowMs - fromMs;
 }
 
@@ -49,7 +49,7 @@ test("a lost vote is restored without a transfer: a non-voting member is promote
   const world = loaded(6, { nonVotings: 1 });
   const [reader = 0] = shardOf(world).membership.nonVotings.keys();
   loseVoter(world);
-  const ms = strengthMs(world);
+  const ms = msUntilFullyReplicated(world);
   assert.ok(ms <= TIMING.downMs + 12 * STEP_MS, `${ms} ms, of which ${TIMING.downMs} until the host is down`);
   assert.ok(shardOf(world).membership.voters.has(reader));
   settled(world, 2 * LONG_MS);

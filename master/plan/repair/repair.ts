@@ -296,7 +296,7 @@ function fallBackWithoutHost(
   unplaced: PlacementFailure,
 ): BuiltOperation | UnplacedOperation {
   if (unplaced.temporary || oldMember === undefined) return unplaced;
-  // A restart may cure a stalled replica, but not damaged data.
+  // A restart may fix a stalled replica, but not damaged data.
   if (oldMember.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
     const { action, wait } = restartInPlace(ctx, facts, oldMember);
     return { ...unplaced, waits: [...unplaced.waits, wait], instead: action };

@@ -162,9 +162,9 @@ test("moves, drains and added voters promote first", () => {
     (world: World) => open(world, "move", followers(world)[0]),
     (world: World) => drain(world, followers(world)[0]),
     (world: World) => world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 }),
-  ].map((order) => {
+  ].map((begin) => {
     const world = ready();
-    order(world);
+    begin(world);
     world.step();
     settled(world);
     return swaps(world);
@@ -205,12 +205,12 @@ const UNHURRIED = {
   enlargement: (world: World) => world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 5 }), atMs: 0 }),
 };
 
-for (const [name, order] of Object.entries(UNHURRIED)) {
+for (const [name, begin] of Object.entries(UNHURRIED)) {
   test(`a voter that is lost during the ${name} is replaced first, by the new member that is catching up`, () => {
     const world = ready();
     shardOf(world).commit += 4_000;
     world.run(30_000);
-    order(world);
+    begin(world);
     const { replicaId } = stepTargetOf(reach(world, "catchUp"), "join") ?? assert.fail();
     const lost = followers(world)[1] ?? "";
     kill(world, lost);

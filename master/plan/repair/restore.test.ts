@@ -6,7 +6,7 @@ import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { planRestore } from "../index.js";
 
-const ORDER = { shardId: 1, from: "/backups/shard-1", why: "fire (by ann)" };
+const REQUEST = { shardId: 1, from: "/backups/shard-1", why: "fire (by ann)" };
 
 function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);
@@ -23,7 +23,7 @@ function burnt(): World {
 }
 
 function give(world: World): void {
-  const { commands, silentHosts } = planRestore(world.view(), ORDER);
+  const { commands, silentHosts } = planRestore(world.view(), REQUEST);
   assert.deepEqual([...silentHosts].sort(), ["h1", "h2", "h3"]);
   const acknowledged = { kind: "acknowledgeLoss", hostIds: silentHosts, acknowledged: true, reason: "" } as const;
   assert.equal(world.commit({ ...acknowledged, atMs: world.nowMs }).code, "ok");
@@ -37,14 +37,14 @@ test("one restored replica begins the next lineage, also across a failover; then
   world.run(1_000);
   world.failover(1);
   assert.throws(
-    () => planRestore(world.view(), ORDER),
+    () => planRestore(world.view(), REQUEST),
     refuses("DL_ERR_OPERATION_OPEN", /is already restoring shard 1/),
   );
   world.lose = () => false;
   settled(world, 2 * LONG_MS);
   const asked = world.requests.filter(({ action }) => action.kind === "restore");
   assert.deepEqual(new Set(asked.map(({ fence, action }) => `${action.replicaId}@${fence.hostId}`)).size, 1);
-  assert.ok(asked.every(({ action }) => action.kind === "restore" && action.from === ORDER.from));
+  assert.ok(asked.every(({ action }) => action.kind === "restore" && action.from === REQUEST.from));
   const m = world.shards.get(1)?.membership;
   assert.deepEqual([m?.lineage, m?.voters.size], [1, 3]);
   quiet(world);
@@ -70,12 +70,12 @@ test("a member with data that returns before the replica is restored continues, 
 test("a restore is refused while a member may have data", () => {
   const world = World.ready(4, [{}]);
   settled(world);
-  const order = () => planRestore(world.view(), ORDER);
-  assert.throws(order, refuses("DL_ERR_REJECTED", /has a leader/));
+  const restore = () => planRestore(world.view(), REQUEST);
+  assert.throws(restore, refuses("DL_ERR_REJECTED", /has a leader/));
   const hosts = [...(world.shards.get(1)?.membership.voters.values() ?? [])].map((hostId) => Number(hostId.slice(1)));
   for (const i of hosts.slice(0, 2)) world.kill(i);
   world.run(TIMING.suspectMs + 1_000);
-  assert.throws(order, refuses("DL_ERR_SHARD_NOT_READY", /it may come back/));
+  assert.throws(restore, refuses("DL_ERR_SHARD_NOT_READY", /it may come back/));
   world.run(4 * TIMING.downMs);
-  assert.throws(order, refuses("DL_ERR_REJECTED", /still has data of shard 1: drumline recover/));
+  assert.throws(restore, refuses("DL_ERR_REJECTED", /still has data of shard 1: drumline recover/));
 });

@@ -74,8 +74,8 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   const facts = shardFacts(ctx, shard, shard.confirmed);
   const taken = hostsWithReplicaOf(ctx, facts);
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
-  const roomy = placeReplica(ctx, request);
-  const placement = "place" in roomy ? roomy : placeReplica(ctx, { ...request, mark: "none" });
+  const withinLimits = placeReplica(ctx, request);
+  const placement = "place" in withinLimits ? withinLimits : placeReplica(ctx, { ...request, mark: "none" });
   if (!("place" in placement))
     throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${waitsText(placement.waits)}`);
   const dataSetId =

@@ -40,10 +40,10 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
       ? outcomeWithAction(buildFinishAction(ctx, operation, "canceled", loss.text), doing)
       : outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   }
-  return order({ ctx, facts, operation, doing }, survivor, loss);
+  return requestRecovery({ ctx, facts, operation, doing }, survivor, loss);
 }
 
-function order(
+function requestRecovery(
   running: Parameters<typeof requestCurrentStep>[0],
   survivor: ReplicaLocation,
   loss: ShardLoss,

@@ -145,10 +145,10 @@ test("an operator may request a second split on the same hosts, if they have cap
   assert.equal(g.step(), "beginSplit");
   const { keyspaces, splits } = g.world.state;
   const keyspace = [...keyspaces.values()].find(({ ranges }) => !splits.has(ranges[0]?.shardId ?? 0)) ?? assert.fail();
-  const order = () => planRequestedSplit(g.seen(), { keyspace, shardId: keyspace.ranges[0]?.shardId ?? 0, reason: "" });
-  assert.match(order().lines.join(), /warning: h1 is splitting shard \d, so both pauses get longer/);
+  const split = () => planRequestedSplit(g.seen(), { keyspace, shardId: keyspace.ranges[0]?.shardId ?? 0, reason: "" });
+  assert.match(split().lines.join(), /warning: h1 is splitting shard \d, so both pauses get longer/);
   g.load = { diskSizeBytes: 1e12, diskFreeBytes: 2.5 * MB };
-  assert.throws(order, /of free disk space/);
+  assert.throws(split, /of free disk space/);
 });
 
 test("many small objects and waiting work make the expected pause longer", () => {

@@ -197,8 +197,8 @@ test("a file that is missing, cut off or changed gives an error, and never anoth
           assert.deepEqual(exportOf(directory, { at: isoOf(Date.parse(at) + 1) }).objects, expected);
         } catch (error) {
           assert.equal(Object(error).code, DAMAGED.code, `${error}`);
-          const [, sound] = /--at (\S+)$/.exec(`${error}`) ?? [];
-          if (errors++ === 0 && sound) assert.deepEqual(exportOf(directory, { at: sound }).objects, marks.get(sound));
+          const [, valid] = /--at (\S+)$/.exec(`${error}`) ?? [];
+          if (errors++ === 0 && valid) assert.deepEqual(exportOf(directory, { at: valid }).objects, marks.get(valid));
         }
       }
       assert.ok(errors > 0, `${file}: ${content}`);

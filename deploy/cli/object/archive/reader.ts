@@ -146,7 +146,7 @@ export class ArchiveReader {
       const path = join(this.directory, base, fileName(number));
       const { file, isOpen } = openFile(path);
       let header: Header | undefined;
-      let [offset, checksum, lines, soundLines, isEnded] = [0, 0, 0, 0, false];
+      let [offset, checksum, lines, verifiedLines, isEnded] = [0, 0, 0, 0, false];
       const progress = () =>
         `${onChange ? "reading" : "checking"} ${base}: file ${number} of ${count}, ${bytesText(bytes)} so far`;
       try {
@@ -164,7 +164,7 @@ export class ArchiveReader {
           }
           const sealed = unseal(line, before);
           if (sealed === undefined) break;
-          soundLines = lines;
+          verifiedLines = lines;
           if ("archive" in sealed) header = this.#checkHeader(sealed, base, number);
           else if ("end" in sealed) isEnded = true;
           else if (header !== undefined) yield { ...sealed, header, offset, checksum, bytes };
@@ -176,7 +176,7 @@ export class ArchiveReader {
       // any bytes after its last checkpoint.
       if (isEnded || (isOpen && number === count)) continue;
       throw damaged(
-        `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${soundLines + 1}`,
+        `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${verifiedLines + 1}`,
       );
     }
   }
