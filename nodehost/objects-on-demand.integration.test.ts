@@ -35,7 +35,7 @@ NodeHost.open({ dataDir: process.argv[2], raftAddress: "127.0.0.1:0" }).then(asy
 const NATIVE = ["@node-rs/crc32", "lmdb", "snappy", "fs-native-extensions"];
 
 /** The files and packages that are loaded with the entry itself. */
-function loadedAtOnce({ inputs }: Metafile): string[] {
+function loadedEagerly({ inputs }: Metafile): string[] {
   const loaded = new Set([ENTRY]);
   for (const file of loaded)
     for (const { path, kind } of inputs[file]?.imports ?? []) if (kind !== "dynamic-import") loaded.add(path);
@@ -48,7 +48,7 @@ test("a client runs from a bundle that has no host and no native code", async (t
   const ofHosts = Object.keys(metafile.inputs).filter((path) => /^dist\/(nodehost|master|deploy)\//.test(path));
   assert.deepEqual(ofHosts.sort(), ["dist/nodehost/objects-on-demand.js", ENTRY, "dist/nodehost/objects/app.js"]);
   assert.doesNotMatch(text, /["'](@node-rs\/crc32|lmdb|snappy|fs-native-extensions)["']/);
-  const heavy = loadedAtOnce(metafile).filter((path) => /node_modules|proto\/gen|shared\/client/.test(path));
+  const heavy = loadedEagerly(metafile).filter((path) => /node_modules|proto\/gen|shared\/client/.test(path));
   assert.deepEqual(heavy, [], "a module that only defines objects loads no client");
 
   const Counter = defineObject("counter", { initial: () => ({ n: 0 }), commands: { add: ({ state }) => ++state.n } });

@@ -51,7 +51,7 @@ function rig(fields: Partial<NodeHostInfo> = {}): Rig {
 
 const never = (): Promise<void> => new Promise(() => {});
 
-test("the first report is sent at once, the next ones around the interval, with rising sequence", async () => {
+test("the first report is sent immediately, the next ones around the interval, with rising sequence", async () => {
   const { world, agent, reports, state } = rig();
   agent.start();
   await world.run(10_500);
@@ -65,7 +65,7 @@ test("the first report is sent at once, the next ones around the interval, with 
   assert.equal(state.handled, reports.length);
 });
 
-test("a poke triggers a report at once; pokes during a report trigger one more", async () => {
+test("a poke triggers a report immediately; pokes during a report trigger one more", async () => {
   const { world, agent, reports, state } = rig();
   agent.start();
   await world.run(100);
@@ -138,7 +138,7 @@ test("stop sends a last report, stops the client even if nobody answers, and rep
   }
 });
 
-test("a shorter report interval applies at once", async () => {
+test("a shorter report interval applies immediately", async () => {
   const { world, agent, pace, reports } = rig();
   agent.start();
   pace.reportIntervalMs = 100;

@@ -43,7 +43,7 @@ test("a lasting change of latency shows after some seconds, and a single spike h
   assert.ok(diskWriteMs >= 95 && loopDelayMs >= 75, `${diskWriteMs}, ${loopDelayMs}`);
 });
 
-test("a hanging write counts at once; after a minute without writes the latency is unknown", () => {
+test("a hanging write counts immediately; after a minute without writes the latency is unknown", () => {
   const { meter, now, step } = rig();
   step(5, { writes: 1, eachMs: 2 });
   now.ageMs = 3_000;
@@ -64,7 +64,7 @@ test("writes per second: of shards led here, from the second report of each, ave
   };
   assert.equal(rate(2_000, 500, 70), 0);
   assert.equal(rate(2_000, 700, 90), 110);
-  assert.equal(rate(100, 800, 90), 110, "asked again at once");
+  assert.equal(rate(100, 800, 90), 110, "asked again immediately");
   assert.equal(rate(1_900, 900, undefined), 100);
   assert.equal(rate(2_000, 900, 5_000), 0, "led again");
 });

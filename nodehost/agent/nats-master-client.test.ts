@@ -45,7 +45,7 @@ const HOST = "00000000-0000-4000-8000-00000000000a";
 const PEER = "00000000-0000-4000-8000-00000000000b";
 const DEPLOYMENT = 7;
 
-function order(requestId: string): HostRequest {
+function hostRequest(requestId: string): HostRequest {
   const fence = {
     deploymentId: DEPLOYMENT,
     masterLineage: 1,
@@ -124,7 +124,7 @@ function answering(master: Bus, requests: () => readonly HostRequest[], refusal?
 
 test("a report reaches the master; the returned requests are executed and answered", async () => {
   const { world, master, client, executed, results } = await rig();
-  const reports = answering(master, () => [order("a"), order("b")]);
+  const reports = answering(master, () => [hostRequest("a"), hostRequest("b")]);
   await world.until(client.sendNodeHostInfo("", REPORT, { timeoutMs: 1_000 }));
   assert.deepEqual(reports, [decodeNodeHostInfo(encodeNodeHostInfo(REPORT))]);
   assert.deepEqual(executed, [], "not before they are asked for");
@@ -181,7 +181,7 @@ function takingDeltas(master: Bus, answer: () => Partial<ReportReply>) {
   return { whole, deltas };
 }
 
-test("a host sends what has changed; buckets and a full report are sent at once when the master asks", async () => {
+test("a host sends what has changed; buckets and a full report are sent immediately when the master asks", async () => {
   const { world, master, client } = await rig();
   const state: { answer: Partial<ReportReply> } = { answer: {} };
   const subscription = master.subscribe(reportSubject(DEPLOYMENT), (message) => {
@@ -282,7 +282,7 @@ test("a host without the bus continues, and reports after the reconnection", asy
 
 test("a request is executed once per round, even if it arrives several times", async () => {
   const { world, master, client, executed } = await rig();
-  answering(master, () => [order("a"), order("a")]);
+  answering(master, () => [hostRequest("a"), hostRequest("a")]);
   for (let i = 0; i < 3; i++) await world.until(client.sendNodeHostInfo("", REPORT, { timeoutMs: 1_000 }));
   await world.until(client.handleMasterRequests());
   assert.deepEqual(executed, ["a"]);
@@ -300,8 +300,8 @@ test("a pushed request triggers a report; invalid messages are dropped", async (
   const { world, master, client, executed, state } = await rig();
   const subject = hostSubject(DEPLOYMENT, HOST);
   master.publish(subject, new Uint8Array([1, 2, 3, 255]));
-  master.publish(hostSubject(DEPLOYMENT, PEER), encodeHostRequest(order("for another")));
-  master.publish(subject, encodeHostRequest(order("a")));
+  master.publish(hostSubject(DEPLOYMENT, PEER), encodeHostRequest(hostRequest("for another")));
+  master.publish(subject, encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.equal(state.pushed, 1);
   await world.until(client.handleMasterRequests());
@@ -334,7 +334,7 @@ test("after stop no messages are received", async () => {
   const { world, master, client, state } = await rig();
   await client.stop();
   await client.stop();
-  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(order("a")));
+  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.equal(state.pushed, 0);
 });
@@ -373,7 +373,7 @@ test("a host shows that it has lost a subscription, and gets requests again when
   assert.equal(gauge(), "0");
   broker.allowSubscriptions("host");
   await world.run(5_000);
-  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(order("a")));
+  master.publish(hostSubject(DEPLOYMENT, HOST), encodeHostRequest(hostRequest("a")));
   await world.run(10);
   assert.deepEqual([gauge(), state.pushed], ["1", 1]);
 });

@@ -110,12 +110,12 @@ test("repeated requests have no further effect: create, restart, stop, removal",
 
 test("the same request id is executed once, also while it runs, and gets the same result (P57)", async () => {
   const { cluster, executor, request, done } = await rig();
-  const order = request(create(cluster));
-  const [first, second] = await cluster.world.until(Promise.all([executor.execute(order), executor.execute(order)]));
+  const sent = request(create(cluster));
+  const [first, second] = await cluster.world.until(Promise.all([executor.execute(sent), executor.execute(sent)]));
   assert.deepEqual(first, second);
   assert.equal(done.count, 1);
   await cluster.world.until(cluster.host(0).stopReplica(SHARD, 1));
-  assert.deepEqual(await cluster.world.until(executor.execute(order)), first);
+  assert.deepEqual(await cluster.world.until(executor.execute(sent)), first);
   assert.deepEqual(replicaIds(cluster), [], "answered, not done again");
   await cluster.close();
 });
@@ -170,8 +170,8 @@ test("a request that expired while it waited for an earlier one is not executed"
 
 test("requests of one shard are executed in order", async () => {
   const { cluster, executor, request } = await rig();
-  const orders = [create(cluster), { kind: "stop", replicaId: 1 }, { kind: "removeData", replicaId: 1 }] as const;
-  const results = await cluster.world.until(Promise.all(orders.map((action) => executor.execute(request(action)))));
+  const actions = [create(cluster), { kind: "stop", replicaId: 1 }, { kind: "removeData", replicaId: 1 }] as const;
+  const results = await cluster.world.until(Promise.all(actions.map((action) => executor.execute(request(action)))));
   assert.deepEqual(
     results.map((result) => result.code),
     ["", "", ""],
@@ -218,12 +218,12 @@ test("a membership step with an outdated config change index is refused, with th
 test("temporary failures are retried under the same request id, permanent ones are remembered", async () => {
   const { cluster, executor, request, done } = await rig();
   const disk = cluster.machine(0).disk;
-  const order = request(create(cluster));
+  const sent = request(create(cluster));
   disk.fault = ({ kind, path }) => (kind === "write" && path.includes("fence") ? "ENOSPC" : undefined);
-  assert.equal((await cluster.world.until(executor.execute(order))).code, "DL_ERR_DISK_FULL");
+  assert.equal((await cluster.world.until(executor.execute(sent))).code, "DL_ERR_DISK_FULL");
   assert.deepEqual(replicaIds(cluster), [], "nothing is done for a master whose term is not durable");
   disk.fault = undefined;
-  assert.equal((await cluster.world.until(executor.execute(order))).ok, true);
+  assert.equal((await cluster.world.until(executor.execute(sent))).ok, true);
   assert.equal(done.count, 1);
   await cluster.close();
 });

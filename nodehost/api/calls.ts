@@ -481,7 +481,7 @@ export async function completed(request: RequestState): Promise<{ readonly index
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
   const { deadlineMs, timeoutMs } = request;
-  return { deadlineMs, timeoutMs, signal: options?.signal, isPatient: options?.timeoutMs === undefined };
+  return { deadlineMs, timeoutMs, signal: options?.signal, isAdmissionOnly: options?.timeoutMs === undefined };
 }
 
 /**

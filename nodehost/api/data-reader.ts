@@ -28,7 +28,7 @@ interface CheckedMachine {
   [CHECK_DATA]?(signal: AbortSignal): Promise<void>;
 }
 
-const SOUND: DataVerdict = { kind: "sound", problem: "" };
+const HEALTHY: DataVerdict = { kind: "sound", problem: "" };
 const READING: DataVerdict = { kind: "reading", problem: "" };
 
 /** Checks the stored data of replicas against its checksums, one replica at a time. */
@@ -94,7 +94,7 @@ export class ReplicaDataVerifier {
     const { shardId, replicaId } = replica;
     try {
       const ofStore = await this.#readStore(replica);
-      return ofStore ?? (await this.#readSnapshot(replica)) ?? SOUND;
+      return ofStore ?? (await this.#readSnapshot(replica)) ?? HEALTHY;
     } catch (error) {
       if (!replica.working || this.#closed.signal.aborted) return { kind: "unread", problem: "it was stopped" };
       this.#failures.add(1);

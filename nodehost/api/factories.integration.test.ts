@@ -10,7 +10,7 @@ import { eventually } from "../../test/kit/wait.js";
 import { type HostId, NodeHost, type NodeHostOptions, noOpSession, type PortFactories } from "../index.js";
 import { createMemoryLogDb, MemoryLogStore, SimNetwork } from "../testing.js";
 
-const PATIENCE = { timeoutMs: 30_000 };
+const LONG_TIMEOUT = { timeoutMs: 30_000 };
 
 async function open(t: TestContext, dataDir: string, more: Partial<NodeHostOptions>): Promise<NodeHost> {
   const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir, rttMs: 10, ...more });
@@ -20,7 +20,7 @@ async function open(t: TestContext, dataDir: string, more: Partial<NodeHostOptio
 
 function write(host: NodeHost): Promise<unknown> {
   return eventually("a write", async () => {
-    const { code } = await host.propose(noOpSession(SHARD), kvPut("a", "1"), PATIENCE).completed;
+    const { code } = await host.propose(noOpSession(SHARD), kvPut("a", "1"), LONG_TIMEOUT).completed;
     return code === "completed" || undefined;
   });
 }
@@ -37,7 +37,7 @@ test("custom log: a reopened host finds what the log kept", async (t) => {
   await assert.rejects(access(path.join(dataDir, "wal")), "the host's own log was not used");
   const again = await open(t, dataDir, { factories });
   await again.restartReplica(SHARD, 1, APPS);
-  await again.waitReady(SHARD, PATIENCE);
+  await again.waitReady(SHARD, LONG_TIMEOUT);
   assert.ok(again.stats(SHARD).appliedIndex > appliedIndex);
 });
 

@@ -61,7 +61,7 @@ export class HostMetricsRenderer {
     }
     const { writes } = this.#parts.engine.capacity;
     this.#set("drumline_writes_under_way_bytes", "Large writes that are proposed and not applied", writes.bytes);
-    this.#set("drumline_replicas_resting", "Idle replicas that are quiesced", this.#parts.engine.hosts.resting);
+    this.#set("drumline_replicas_resting", "Idle replicas that are quiesced", this.#parts.engine.hosts.quiescedCount);
     this.#set(
       "drumline_open_proposals",
       "Upper bound on pending proposals",

@@ -231,7 +231,7 @@ test("drain: a host leads no shard that others can lead, until undrain", async (
   await cluster.close();
 });
 
-test("waitReady: resolves when a read can be served; permanent obstacles reject at once", async () => {
+test("waitReady: resolves when a read can be served; permanent obstacles reject immediately", async () => {
   const cluster = await SimCluster.open({});
   const { world, network } = cluster;
   const members = cluster.members(3);

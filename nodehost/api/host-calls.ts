@@ -790,8 +790,8 @@ export abstract class HostCalls {
   }
 
   /** Stores the local replicas of the new shards of a split, without starting them. @internal */
-  storeChildren(objects: ObjectShardSplitter, order: CreateChildrenRequest): Promise<void> {
-    return storeChildReplicas(this.parts, objects, order);
+  storeChildren(objects: ObjectShardSplitter, request: CreateChildrenRequest): Promise<void> {
+    return storeChildReplicas(this.parts, objects, request);
   }
 
   /** @internal Returns the applied index of the local replica. Throws DL_ERR_SHARD_NOT_FOUND. */

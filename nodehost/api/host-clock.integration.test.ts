@@ -40,7 +40,7 @@ test("the reply with the shortest round trip sets the time; a wrong clock is log
   assert.equal(state.warnings, 1);
 });
 
-test("a correction by the masters counts at once, even if its reply is slower than earlier ones", () => {
+test("a correction by the masters counts immediately, even if its reply is slower than earlier ones", () => {
   const { state, clock } = rig(NOON);
   clock.learn(NOON + HOUR, state.nowMs);
   clock.learn(NOON, state.nowMs - 10);

@@ -121,13 +121,13 @@ test("a member of a deleted and recreated shard reports that the others do not r
   const { cluster } = await open();
   const { world } = cluster;
   cluster.crash(2);
-  const anew = new Map([0, 1].map((i) => [i + 11, cluster.machine(i).address]));
+  const newMembers = new Map([0, 1].map((i) => [i + 11, cluster.machine(i).address]));
   for (const i of [0, 1]) {
     await world.until(cluster.host(i).stopShard(SHARD));
     await world.until(cluster.host(i).removeData(SHARD, i + 1));
   }
   for (const i of [0, 1]) {
-    await world.until(cluster.host(i).startApp(anew, false, KV, { shardId: SHARD, replicaId: i + 11 }));
+    await world.until(cluster.host(i).startApp(newMembers, false, KV, { shardId: SHARD, replicaId: i + 11 }));
   }
   await cluster.put(0, "b", "2");
   await world.until(cluster.openHost(2));

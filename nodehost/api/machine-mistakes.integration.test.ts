@@ -9,7 +9,7 @@ import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { appFromModule } from "../apps/index.js";
 import { type App, NodeHost, noOpSession, type SmEntry, workerMachine } from "../index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const KINDS = ["memory", "concurrent", "onDisk"] as const;
 
 function lineWithTheMistake(): never {
@@ -46,7 +46,7 @@ async function openHost(t: TestContext) {
   const start = async (app: App): Promise<number> => {
     const shardId = ++lastShardId;
     await host.startApp(new Map([[1, host.raftAddress]]), false, app, { shardId, replicaId: 1 });
-    await host.waitReady(shardId, PATIENT);
+    await host.waitReady(shardId, LONG_TIMEOUT);
     return shardId;
   };
   const stacksOf = (method: string): string[] =>
@@ -61,11 +61,11 @@ test("the log has the stack of an exception in each method, once", async (t) => 
   const use = async (app: App): Promise<void> => {
     const shardId = await start(app);
     const steps = [
-      () => host.syncPropose(noOpSession(shardId), "a", PATIENT),
+      () => host.syncPropose(noOpSession(shardId), "a", LONG_TIMEOUT),
       async () => host.getNodeHostInfo(),
       async () => host.getNodeHostInfo(),
-      () => host.syncRequestSnapshot(shardId, {}, PATIENT),
-      () => host.syncRequestSnapshot(shardId, { exportPath: path.join(directory, `${shardId}`) }, PATIENT),
+      () => host.syncRequestSnapshot(shardId, {}, LONG_TIMEOUT),
+      () => host.syncRequestSnapshot(shardId, { exportPath: path.join(directory, `${shardId}`) }, LONG_TIMEOUT),
       () => host.stopReplica(shardId, 1),
     ];
     for (const step of steps) await step().catch(() => {});
@@ -94,14 +94,14 @@ test("the log has the stack of a factory, of a recovery, and of an update in a w
 
   const unrecoverable = appOf("memory", { recoverFromSnapshot: lineWithTheMistake });
   const shardId = await start(unrecoverable);
-  await host.syncRequestSnapshot(shardId, {}, PATIENT);
+  await host.syncRequestSnapshot(shardId, {}, LONG_TIMEOUT);
   await host.stopReplica(shardId, 1);
   await assert.rejects(host.restartReplica(shardId, 1, new Map([["app", unrecoverable]])), /a mistake/);
   assert.match(stacksOf("recoverFromSnapshot").join(), /lineWithTheMistake/);
 
   const create = workerMachine(new URL("../../test/kit/workers/worker-machines.js", import.meta.url), { threads: 1 });
   const threaded = await start({ name: "list", kind: "memory", create });
-  await assert.rejects(host.syncPropose(noOpSession(threaded), "boom", PATIENT), /boom/);
+  await assert.rejects(host.syncPropose(noOpSession(threaded), "boom", LONG_TIMEOUT), /boom/);
   assert.match(await eventually("a stack", () => stacksOf("update")[0]), /performCommand/);
 });
 
@@ -131,5 +131,5 @@ test("a bigint is named as such", async (t) => {
   });
   const shardId = await start(appOf("memory", { update: () => ({ value: 1n }), getHash: () => 2n }));
   assert.throws(() => host.getNodeHostInfo(), /getHash returned the bigint 2n, expected a string/);
-  await assert.rejects(host.syncPropose(noOpSession(shardId), "a", PATIENT), /value is the bigint 1n/);
+  await assert.rejects(host.syncPropose(noOpSession(shardId), "a", LONG_TIMEOUT), /value is the bigint 1n/);
 });

@@ -58,7 +58,7 @@ function free(sim: SimCluster, number: number): void {
   sim.machine(number).disk.capacityBytes = Number.POSITIVE_INFINITY;
 }
 
-/** Writes more than the log of a full disk has room for, each value within ten election timeouts. */
+/** Writes more than the log of a full disk has space for, each value within ten election timeouts. */
 async function writeMuch(sim: SimCluster, through: () => number = () => sim.leaderNow()): Promise<void> {
   for (let i = 0; i < 100; i++) {
     for (const endMs = sim.world.nowMs + 10 * ELECTION_MS; ; await sim.world.run(10)) {
@@ -107,7 +107,7 @@ for (const onDisk of [false, true]) {
     const sent: unknown[] = [];
     const hostOptions = () => ({ listeners: { snapshotSendStarted: (event: unknown) => void sent.push(event) } });
     const { sim, leader, follower } = await three(onDisk, {}, { hostOptions });
-    // Its log has room.
+    // Its log has free space.
     sim.machine(follower).disk.fault = ({ kind, path }) =>
       kind === "write" && path.includes("receiving") ? "ENOSPC" : undefined;
     await sim.world.until(sim.host(follower).stopShard(SHARD));
@@ -175,15 +175,15 @@ test("a leader whose machine finds its disk full refuses calls and hands over be
 test("a replica whose machine hangs ends its watches, also when the shard is idle afterwards", async () => {
   const { sim, leader, follower, machines } = await three(true);
   const stuck = await watchOn(sim, follower);
-  let goOn = (): void => {};
-  const update = () => new Promise((resolve) => (goOn = () => resolve([{ value: 0 }])));
+  let resume = (): void => {};
+  const update = () => new Promise((resolve) => (resume = () => resolve([{ value: 0 }])));
   Object.assign(machines[follower] ?? assert.fail(), { update });
   await sim.put(leader, "a", "1");
   await sim.world.run(8 * ELECTION_MS);
   assert.equal(stuck(), "", "a machine may be busy for a while");
   await sim.world.run(8 * ELECTION_MS);
   assert.match(stuck(), /has not followed its shard for \d+ ms/);
-  goOn();
+  resume();
   await sim.close();
 });
 
@@ -204,7 +204,7 @@ test("watches on all replicas last, and let an idle shard quiesce", async () => 
     ends.push(await watchOn(sim, number));
     await sim.world.run(2 * ELECTION_MS);
   }
-  // Reads keep the shard awake while its state stands still.
+  // Reads keep the shard awake while its state does not change.
   for (let i = 0; i < 30; i++) await sim.get(leader, "a").then(() => sim.world.run(ELECTION_MS));
   await sim.world.run(30 * ELECTION_MS);
   for (let i = 0; i < 30; i++) {

@@ -1,6 +1,6 @@
 /**
  * Simulates overload in virtual time, with the real queues of clients and the real window and turns of a host. The
- * host's event loop is a model: a call costs processor time when it starts, and is answered after a fixed latency.
+ * host's event loop is a model: a call costs CPU time when it starts, and is answered after a fixed latency.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -37,7 +37,7 @@ class World {
   /** Commands that the host can answer in a millisecond. */
   readonly capacity: number;
   readonly batch: number;
-  refusedAtOnce = 0;
+  refusedUpFront = 0;
   refusedLater = 0;
   readonly #random: Random;
   readonly #shards: number;
@@ -112,7 +112,7 @@ class World {
 
   #refuse(call: Call): void {
     if (call.shardId === STUCK || this.#nowMs < WARM_MS) return;
-    if (call === this.#adding) this.refusedAtOnce += 1;
+    if (call === this.#adding) this.refusedUpFront += 1;
     else this.refusedLater += 1;
   }
 
@@ -139,7 +139,7 @@ class World {
       call.client.queue.answered(call);
       if (nowMs >= WARM_MS && nowMs - call.askedMs <= TIMEOUT_MS) call.client.answered += this.batch;
     }
-    this.#window.look(nowMs);
+    this.#window.measure(nowMs);
     for (const client of this.clients) {
       client.granted = this.#window.share(this.clients.length);
       client.queue.grant(client.granted, Number.POSITIVE_INFINITY, nowMs);
@@ -154,12 +154,12 @@ for (let seed = 1; seed <= volume(12, 300); seed++) {
     const parts = world.clients.map(({ answered }) => answered / (world.capacity * (END_MS - WARM_MS)));
     assert.ok(parts.reduce((sum, part) => sum + part) >= 0.9, `answered in time: ${parts}`);
     assert.ok(Math.min(...parts) >= 0.7 / parts.length, `parts of the clients: ${parts}`);
-    assert.ok(world.refusedAtOnce > world.refusedLater / 2, "refused calls wait first, and fill the client's memory");
+    assert.ok(world.refusedUpFront > world.refusedLater / 2, "refused calls wait first, and fill the client's memory");
   });
 
   test(`seed ${seed}: nothing is refused below the capacity`, () => {
     const world = new World(seed);
     world.run(0.8);
-    assert.equal(world.refusedAtOnce + world.refusedLater, 0);
+    assert.equal(world.refusedUpFront + world.refusedLater, 0);
   });
 }

@@ -6,7 +6,7 @@ import { Hosts } from "../../test/kit/hosts.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 import { type NodeHost, noOpSession, type Result, Session, type SmEntry, type StateMachine } from "../index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WORDS = ["aaaa", "bbbb", "cccc", "dddd"];
 
 /** Echoes commands and queries, always in the same buffer and the same result object. */
@@ -33,7 +33,7 @@ async function openEcho(t: TestContext): Promise<NodeHost> {
   const hosts = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0" });
   const host = hosts.host(0);
   await host.startReplica(hosts.members(1), false, () => new Echo(), { shardId: 1, replicaId: 1 });
-  await host.waitReady(1, PATIENT);
+  await host.waitReady(1, LONG_TIMEOUT);
   return host;
 }
 
@@ -54,14 +54,14 @@ async function firstOf(watch: AsyncIterable<{ readonly value: unknown }>): Promi
 test("concurrent calls of a host get their own answers", async (t) => {
   const host = await openEcho(t);
   const none = noOpSession(1);
-  await assertEchoes("syncPropose", async (bytes) => (await host.syncPropose(none, bytes, PATIENT)).data);
+  await assertEchoes("syncPropose", async (bytes) => (await host.syncPropose(none, bytes, LONG_TIMEOUT)).data);
   await assertEchoes("proposeBatch", async (bytes) => {
-    return (await host.proposeBatch(none, [bytes, "rest"], PATIENT).completed).results?.[0]?.data;
+    return (await host.proposeBatch(none, [bytes, "rest"], LONG_TIMEOUT).completed).results?.[0]?.data;
   });
-  await assertEchoes("syncRead", (bytes) => host.syncRead(1, bytes, PATIENT));
-  await assertEchoes("NodeUser.syncRead", (bytes) => host.getNodeUser(1).syncRead(bytes, PATIENT));
-  await assertEchoes("watch", (bytes) => firstOf(host.watch(1, bytes, PATIENT)));
-  const results = await Promise.all(WORDS.map((word) => host.syncPropose(none, word, PATIENT)));
+  await assertEchoes("syncRead", (bytes) => host.syncRead(1, bytes, LONG_TIMEOUT));
+  await assertEchoes("NodeUser.syncRead", (bytes) => host.getNodeUser(1).syncRead(bytes, LONG_TIMEOUT));
+  await assertEchoes("watch", (bytes) => firstOf(host.watch(1, bytes, LONG_TIMEOUT)));
+  const results = await Promise.all(WORDS.map((word) => host.syncPropose(none, word, LONG_TIMEOUT)));
   assert.equal(new Set(results.map(({ value }) => value)).size, WORDS.length);
 });
 
@@ -70,23 +70,23 @@ test("concurrent calls of clients get their own answers", async (t) => {
   const [shards, direct] = [new ShardClient(async () => [apiAddress]), new HostClient(apiAddress)];
   for (const client of [shards, direct]) {
     t.after(() => client.close());
-    await assertEchoes("propose", async (bytes) => (await client.propose(1, bytes, PATIENT)).data);
-    await assertEchoes("read", (bytes) => client.read(1, bytes, PATIENT));
-    await assertEchoes("watch", (bytes) => firstOf(client.watch(1, bytes, PATIENT)));
+    await assertEchoes("propose", async (bytes) => (await client.propose(1, bytes, LONG_TIMEOUT)).data);
+    await assertEchoes("read", (bytes) => client.read(1, bytes, LONG_TIMEOUT));
+    await assertEchoes("watch", (bytes) => firstOf(client.watch(1, bytes, LONG_TIMEOUT)));
   }
-  await assertEchoes("proposeBatch", async (bytes) => (await direct.proposeBatch(1, [bytes], PATIENT))[0]?.data);
-  const session = await shards.withSession(1, PATIENT);
-  await assertEchoes("a session", async (bytes) => (await session.propose(bytes, PATIENT)).data);
+  await assertEchoes("proposeBatch", async (bytes) => (await direct.proposeBatch(1, [bytes], LONG_TIMEOUT))[0]?.data);
+  const session = await shards.withSession(1, LONG_TIMEOUT);
+  await assertEchoes("a session", async (bytes) => (await session.propose(bytes, LONG_TIMEOUT)).data);
 });
 
 test("a retry in a session gets its first answer, whatever the machine and the caller did to their buffers", async (t) => {
   const host = await openEcho(t);
-  const { shardId, clientId, seriesId, respondedTo } = await host.syncGetSession(1, PATIENT);
+  const { shardId, clientId, seriesId, respondedTo } = await host.syncGetSession(1, LONG_TIMEOUT);
   for (let attempt = 0; attempt < 3; attempt++) {
     const session = Session.resume({ shardId, clientId, seriesId, respondedTo });
-    const { value, data } = await host.syncPropose(session, "mine", PATIENT);
+    const { value, data } = await host.syncPropose(session, "mine", LONG_TIMEOUT);
     assert.deepEqual([value, String(data)], [1, "mine"]);
     data?.fill(0);
-    await host.syncPropose(noOpSession(1), "else", PATIENT);
+    await host.syncPropose(noOpSession(1), "else", LONG_TIMEOUT);
   }
 });

@@ -45,7 +45,7 @@ async function saidTo(t: TestContext, host: NodeHost, access: ClientAccess, act:
   return `${error.outcome} ${error.code} ${error.message}`;
 }
 
-const look = (client: HostClient): Promise<unknown> => client.info();
+const infoOf = (client: HostClient): Promise<unknown> => client.info();
 const read = (client: HostClient): Promise<unknown> => client.read(1, new Uint8Array(1));
 const order = (client: HostClient): Promise<unknown> => client.transferLeader(1, 2);
 const NO_SHARD = /^rejected DL_ERR_SHARD_NOT_FOUND/;
@@ -55,7 +55,7 @@ test("callers of a host: accepted by certificate or token, or refused with the r
   const clientOf = (name: string, subject: string) => ({ tls: ca.issue(name, { usage: "clientAuth", subject }) });
   assert.match(await saidTo(t, host, { tls: mutualTls }, order), NO_SHARD);
   const reader = clientOf("reader", "/OU=drumline-read/CN=eve");
-  assert.equal(await saidTo(t, host, reader, look), "");
+  assert.equal(await saidTo(t, host, reader, infoOf), "");
   assert.match(
     await saidTo(t, host, reader, read),
     /^rejected DL_ERR_PERMISSION_DENIED .*Calls needs role data; eve has/,
@@ -65,13 +65,13 @@ test("callers of a host: accepted by certificate or token, or refused with the r
   assert.match(await saidTo(t, host, app, order), /RequestLeaderTransfer needs role operate; shop has role data/);
   assert.match(await saidTo(t, host, { tls: { caFile }, token: TOKEN }, order), NO_SHARD);
   const nobody = /PERMISSION_DENIED .*neither a valid certificate with a role nor a known token/;
-  assert.match(await saidTo(t, host, { tls: { caFile } }, look), nobody);
-  assert.match(await saidTo(t, host, { tls: mutualTls, token: "wrong" }, look), nobody);
+  assert.match(await saidTo(t, host, { tls: { caFile } }, infoOf), nobody);
+  assert.match(await saidTo(t, host, { tls: mutualTls, token: "wrong" }, infoOf), nobody);
   const other = new TestCa("another CA");
   const { certFile, keyFile } = other.issue("stranger", { usage: "clientAuth" });
   writeFileSync(ca.path("both.crt"), "");
   assert.throws(() => new HostClient(host.apiAddress, { tls: { caFile, certFile, keyFile } }), /not signed by a CA/);
-  const wrongServer = await saidTo(t, host, { tls: { caFile: other.caFile } }, look);
+  const wrongServer = await saidTo(t, host, { tls: { caFile: other.caFile } }, infoOf);
   assert.match(wrongServer, /^rejected DL_ERR_UNREACHABLE .*DL_ERR_TLS|certificate is refused/);
   other.remove();
   assert.throws(() => new HostClient(host.apiAddress, { token: TOKEN }), /a token needs tls/);
@@ -80,8 +80,8 @@ test("callers of a host: accepted by certificate or token, or refused with the r
 test("TLS on one side of the gRPC API only is reported, and nothing was sent", async (t) => {
   const secure = await open(t, { mutualTls });
   const plain = await open(t, {});
-  assert.match(await saidTo(t, secure, {}, look), /^rejected DL_ERR_UNREACHABLE .*it may require TLS/);
-  assert.match(await saidTo(t, plain, { tls: mutualTls }, look), /^rejected DL_ERR_UNREACHABLE .*does not speak TLS/);
+  assert.match(await saidTo(t, secure, {}, infoOf), /^rejected DL_ERR_UNREACHABLE .*it may require TLS/);
+  assert.match(await saidTo(t, plain, { tls: mutualTls }, infoOf), /^rejected DL_ERR_UNREACHABLE .*does not speak TLS/);
 });
 
 test("hosts with certificates replicate; listeners get the reason why a host without one is not reached", async (t) => {
@@ -107,15 +107,15 @@ test("hosts with certificates replicate; listeners get the reason why a host wit
 });
 
 /** Interval at which the files are checked. */
-const LOOK_MS = 10_000;
+const POLL_MS = 10_000;
 
 test("renewed certificate files are logged once, and apply to Raft and gRPC", async (t) => {
   const files = ca.issue("renewed-host");
   const lines: string[] = [];
-  const looks: (() => void)[] = [];
+  const polls: (() => void)[] = [];
   const env = createRealEnv({ logger: { ...silentLogger, info: (_fields, text) => void lines.push(text) } });
   const every = (ms: number, call: () => void): TimerHandle => {
-    if (ms === LOOK_MS) looks.push(call);
+    if (ms === POLL_MS) polls.push(call);
     return env.timers.every(ms, call);
   };
   const timers = { ...env.timers, every };
@@ -134,7 +134,7 @@ test("renewed certificate files are logged once, and apply to Raft and gRPC", as
     });
   const before = await serialAt(host.apiAddress);
   ca.issue("renewed-host");
-  for (const look of looks) look();
+  for (const poll of polls) poll();
   for (const address of [host.apiAddress, host.raftAddress]) {
     await eventually(`a new certificate at ${address}`, async () => (await serialAt(address)) !== before);
   }

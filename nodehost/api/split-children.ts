@@ -50,7 +50,7 @@ export interface CreateChildrenRequest {
 
 interface Birth {
   readonly parts: Parts;
-  readonly order: CreateChildrenRequest;
+  readonly request: CreateChildrenRequest;
   readonly parent: BootstrapRecord;
   readonly index: Index;
 }
@@ -66,16 +66,16 @@ const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 export async function storeChildReplicas(
   parts: Parts,
   objects: ObjectShardSplitter,
-  order: CreateChildrenRequest,
+  request: CreateChildrenRequest,
 ): Promise<void> {
-  const { parentShardId: shardId, splitId, children } = order;
+  const { parentShardId: shardId, splitId, children } = request;
   const { engine, logDb, env } = parts;
   const [replica, split] = [engine.replica(shardId), objects.splitOf(shardId)];
   const parent = replica && logDb.state({ shardId, replicaId: replica.replicaId })?.bootstrap;
   if (replica === undefined || parent === undefined || split?.splitId !== splitId || split.phase !== "sealed") {
     throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} is not sealed for split ${splitId}`);
   }
-  const birth = { parts, order, parent, index: split.sealedIndex };
+  const birth = { parts, request, parent, index: split.sealedIndex };
   const stream = await replica.rsm.streamSnapshot(new AbortController().signal, true);
   async function* whileWanted(): Chunks {
     for await (const chunk of new SnapshotReader(stream.chunks, env.crc32, `shard ${shardId}`).payload()) {
@@ -97,7 +97,7 @@ export async function storeChildReplicas(
   shared.throwIfFailed();
 }
 
-async function land({ parts, order, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
+async function land({ parts, request, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
   const { shardId, replicaId, membership } = child;
   const name = `shard ${shardId} replica ${replicaId}`;
   // Like every first start, this must not reuse the id of a replica that has been on this host, because that replica
@@ -109,7 +109,7 @@ async function land({ parts, order, parent, index }: Birth, place: StoppedShard,
   const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
   const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
   const meta = await place.snapshots.create(header, (sink) => writeBehind(payload, sink), new AbortController().signal);
-  const { assumeNew: _, ...config } = completeConfig({ shardId, replicaId, ...order.settings, managed: true });
+  const { assumeNew: _, ...config } = completeConfig({ shardId, replicaId, ...request.settings, managed: true });
   await place.append({
     shardId,
     replicaId,

@@ -36,8 +36,8 @@ import type { Parts } from "./parts.js";
 import { warn } from "./warn.js";
 
 /** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
-const NO_ROOM_RETRY_MS = 1_000;
-const NO_ROOM_RETRY_MS_MAX = 15_000;
+const FULL_RETRY_MS = 1_000;
+const FULL_RETRY_MS_MAX = 15_000;
 
 /** The arguments for starting a replica. */
 export interface ReplicaStart extends Omit<StartSpec, "config"> {
@@ -151,19 +151,19 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
       lost = made.machine.lost;
       return made;
     });
-  let noRoom: (() => void) | undefined;
+  let onDiskFull: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // The `noRoom` callback reports a full disk. As long as it exists, it keeps all variables of this function in
+    // The `onDiskFull` callback reports a full disk. As long as it exists, it keeps all variables of this function in
     // memory. So set it only for on-disk state machines, which need it.
-    if (spec.kind === "onDisk") noRoom = resolve;
+    if (spec.kind === "onDisk") onDiskFull = resolve;
   });
-  const replica = await engine.startReplica({ ...spec, make: noting, noRoom });
+  const replica = await engine.startReplica({ ...spec, make: noting, onDiskFull });
   again.onStarted?.(replica);
   void lost?.then(() => {
     again.logger.warn(nameOf(replica), "the state machine was lost with its thread: the replica is started again");
     return startAgain(engine, replica, { spec, again }, "DL_ERR_SHARD_NOT_READY");
   });
-  void full.then(() => startWithRoom(engine, replica, { spec, again }));
+  void full.then(() => restartAfterDiskFull(engine, replica, { spec, again }));
 }
 
 /** The state that is carried from one automatic restart of a replica to the next. */
@@ -183,7 +183,7 @@ interface Again {
  * Restarts a replica whose state machine found the disk full, after a backoff. Until the restart, the replica takes
  * part in its shard, and its state machine answers stale reads.
  */
-async function startWithRoom(
+async function restartAfterDiskFull(
   engine: Engine,
   replica: Replica,
   { spec, again }: { readonly spec: StartSpec; readonly again: Again },
@@ -193,7 +193,7 @@ async function startWithRoom(
   if (times === 0) {
     again.logger.warn(nameOf(replica), "the state machine found its disk full: retrying until there is free space");
   }
-  await engine.pause(backoffMs(NO_ROOM_RETRY_MS, NO_ROOM_RETRY_MS_MAX, times));
+  await engine.pause(backoffMs(FULL_RETRY_MS, FULL_RETRY_MS_MAX, times));
   await startAgain(engine, replica, { spec, again: { ...again, stuckAt, times } }, "DL_ERR_DISK_FULL");
 }
 
@@ -216,7 +216,7 @@ async function startAgain(
     const stopped = engine.stopReplica(shardId, replicaId);
     engine.restarts.set(shardId, restart);
     await stopped;
-    while (isWanted() && !(await startsWithRoom(engine, next, again))) await engine.pause(NO_ROOM_RETRY_MS);
+    while (isWanted() && !(await tryStart(engine, next, again))) await engine.pause(FULL_RETRY_MS);
   } catch (error) {
     if (!engine.closed)
       again.logger.error({ ...nameOf(replica), error: errorText(error) }, "could not restart a replica");
@@ -226,7 +226,7 @@ async function startAgain(
 }
 
 /** Tries to start the replica. Returns false if the disk is still full. */
-async function startsWithRoom(engine: Engine, spec: StartSpec, again: Again): Promise<boolean> {
+async function tryStart(engine: Engine, spec: StartSpec, again: Again): Promise<boolean> {
   try {
     await startInEngine(engine, spec, again);
     return true;

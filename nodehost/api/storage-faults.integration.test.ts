@@ -32,7 +32,7 @@ function settledCounts(results: readonly Promise<RequestResult>[]): { readonly c
   return seen;
 }
 
-test("a failed write stops the host: sockets close at once, open requests are unknown, one report (P45)", async () => {
+test("a failed write stops the host: sockets close immediately, open calls are unknown, one report (P45)", async () => {
   const { cluster, faults } = await faulty();
   const { world, network } = cluster;
   const at = await cluster.leader();

@@ -66,7 +66,7 @@ test("leadership moves during writes: each write is applied (P18)", async (t) =>
   let at = first;
   for (let n = 0; n < TRANSFERS; n++) {
     const before = answered(written);
-    await eventually("writes go on", () => answered(written) >= before + 30 || undefined);
+    await eventually("writes continue", () => answered(written) >= before + 30 || undefined);
     const { term } = cluster.host(at).stats(SHARD);
     const target = (at + 1) % 3;
     const startMs = performance.now();
@@ -112,7 +112,7 @@ test("P19: a dead target: the second request is busy, the first is aborted, then
   const state = leader.requestLeaderTransfer(SHARD, dead + 1, LONG);
   const second = leader.requestLeaderTransfer(SHARD, ((first + 2) % 3) + 1, LONG);
   assert.equal((await second.completed).error?.code, "DL_ERR_SYSTEM_BUSY");
-  await eventually("the transfer is under way", () => leader.stats(SHARD).transferTarget === dead + 1 || undefined);
+  await eventually("the transfer is in flight", () => leader.stats(SHARD).transferTarget === dead + 1 || undefined);
   const waiting = leader.propose(noOpSession(SHARD), kvPut("a", "0"), LONG);
   const outcome = await state.completed;
   assert.equal(outcome.code, "aborted");

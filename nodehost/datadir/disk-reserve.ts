@@ -128,9 +128,9 @@ export class DiskReserve {
     const roomBytes = usable - keptFree - wholeFile;
     // A host that is using its reserve resumes writes only with `RESUME_BYTES` of extra space. That space is also
     // required at the first poll, when `#isInUse` is undefined. Otherwise a mere restart would let writes resume.
-    const hasRoom = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
+    const hasSpace = roomBytes >= (this.#isInUse === false ? 0 : RESUME_BYTES) && !isLogFull();
     const margin = this.#isInUse === true ? RESUME_BYTES : 0;
-    this.#isInUse = !hasRoom || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
+    this.#isInUse = !hasSpace || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
     if (this.#isInUse) await this.#releaseHalf(freeBytes);
     this.#gauge.set(Math.min(usable, keptFree + wholeFile));
     const reserve: ReserveState = !this.#isInUse ? "whole" : freeBytes >= keptFree / 2 ? "inUse" : "low";

@@ -148,7 +148,7 @@ test("incarnations are remembered across a restart of this host once their messa
   const peer = hello({ counter: 3, recoveredWalSequence: 20 });
   register.check(peer);
   const settled = register.settled(peer);
-  assert.ok(settled !== undefined, "not at once");
+  assert.ok(settled !== undefined, "not immediately");
   await settled;
   assert.equal(register.settled(peer), undefined);
   const again = await machine.again();

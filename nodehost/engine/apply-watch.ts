@@ -216,11 +216,11 @@ export class ApplyProgressMonitor {
     }
     if (servesOn || raft.role !== "leader" || nowMs < open.nextHandOverMs) return;
     open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
-    const sound = open.damaged.successors();
+    const healthy = open.damaged.successors();
     // Without a healthy voter, try every voter: a leader whose state machine has halted serves nothing, so even a
     // damaged voter does better. A voter that has halted too refuses the leadership.
-    const successors = sound.length > 0 ? sound : [...raft.membership.voters.keys()];
-    this.#ports.handovers.begin(replica, { lasts: () => replica.yields, successors, stepsDown: sound.length > 0 });
+    const successors = healthy.length > 0 ? healthy : [...raft.membership.voters.keys()];
+    this.#ports.handovers.begin(replica, { lasts: () => replica.yields, successors, stepsDown: healthy.length > 0 });
   }
 
   #tell(replica: Replica, trouble: ApplyTrouble | undefined): void {

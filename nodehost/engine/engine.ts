@@ -230,8 +230,8 @@ export class Engine {
       throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", `shard ${shardId}`);
     }
     this.#abandoned.checkClosed(spec.config);
-    const noRoom = this.capacity.heap.signalOf(shardId, spec.config.replicaId);
-    const signal = noRoom && spec.signal ? AbortSignal.any([noRoom, spec.signal]) : (noRoom ?? spec.signal);
+    const heapFull = this.capacity.heap.signalOf(shardId, spec.config.replicaId);
+    const signal = heapFull && spec.signal ? AbortSignal.any([heapFull, spec.signal]) : (heapFull ?? spec.signal);
     return this.#locks.run(shardId, async () => {
       try {
         const { replica, found, isFirst } = await startReplica(
@@ -256,7 +256,7 @@ export class Engine {
         this.#ports.events({ type: "replicaReady", shardId, replicaId: replica.replicaId });
         return replica;
       } catch (error) {
-        const cause: unknown = noRoom?.aborted === true ? noRoom.reason : error;
+        const cause: unknown = heapFull?.aborted === true ? heapFull.reason : error;
         this.capacity.heap.ended(shardId);
         this.#noteDamage(spec, cause);
         throw cause;
@@ -283,7 +283,7 @@ export class Engine {
   stats(): EngineStats {
     let packed = 0;
     for (const replica of this.#replicas.values()) if (replica.packed) packed += 1;
-    return { ...this.#turns.counts, replicas: this.#replicas.size, resting: this.hosts.resting, packed };
+    return { ...this.#turns.counts, replicas: this.#replicas.size, resting: this.hosts.quiescedCount, packed };
   }
 
   /** Stops a replica. Its open requests end as `terminated`. Resolves when no part of the replica runs any more. */
@@ -444,7 +444,7 @@ export class Engine {
     await this.#peers.admitStream(from, header);
     await receiveIncomingSnapshot(replica, { from, header, chunks }, this.#ports, {
       rate: this.#receiveRate,
-      room: this.capacity.copies,
+      space: this.capacity.copies,
     });
   }
 
@@ -556,7 +556,7 @@ export class Engine {
     this.#ports.handovers.check();
     this.#saves.check();
     this.#peers.tick(nowMs);
-    this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.resting === this.#replicas.size);
+    this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.quiescedCount === this.#replicas.size);
     this.#packing.tick(nowMs, this.#replicas.values(), this.#turns.counts.steps);
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);

@@ -75,7 +75,7 @@ export class HeartbeatFastPath {
     const { raft, electionTimeoutMs } = replica;
     const { deadlineMs } = raft;
     if (deadlineMs > nowMs) return;
-    if (raft.role === "leader" && this.#ports.hosts.rest(replica, nowMs)) return;
+    if (raft.role === "leader" && this.#ports.hosts.tryQuiesce(replica, nowMs)) return;
     const wasExcused = this.#excused.get(replica) === deadlineMs;
     const isExcused = !wasExcused && this.#ports.stall.excuses(deadlineMs, electionTimeoutMs);
     if (isExcused) raft.yieldElection(nowMs);

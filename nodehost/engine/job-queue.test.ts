@@ -42,7 +42,7 @@ test("small jobs run together, large ones two at a time, and the order is kept",
   assert.ok(running.includes("small 9"));
   for (let i = 2; i <= 4; i++) await end(`small ${i}`);
   const rest = [5, 6, 7, 8, 9].map((i) => `small ${i}`);
-  assert.deepEqual(running, rest, "room for 3 is none for a big one");
+  assert.deepEqual(running, rest, "a budget of 3 is too small for a large job");
   await end("small 5");
   assert.ok(running.includes("big 1"));
   for (let i = 6; i <= 9; i++) await end(`small ${i}`);

@@ -28,13 +28,13 @@ export class ReplicaPacker {
     for (const replica of replicas) {
       if (replica.packed) continue;
       this.#doneAtSteps = undefined;
-      const { rest } = replica.watched;
-      if (rest === undefined) continue;
+      const { quiescence } = replica.watched;
+      if (quiescence === undefined) continue;
       // The idle time counts from the first scan that sees the replica quiesced, so that quiescing need not read the
       // clock.
-      rest.seenMs ??= nowMs;
+      quiescence.seenMs ??= nowMs;
       const afterMs = Math.min(AFTER_MS_MAX, AFTER_ELECTION_TIMEOUTS * replica.electionTimeoutMs);
-      if (nowMs - rest.seenMs >= afterMs) replica.pack();
+      if (nowMs - quiescence.seenMs >= afterMs) replica.pack();
     }
   }
 }

@@ -395,10 +395,10 @@ export class Replica
     const { window } = this.#tracker();
     // A new leader of an overloaded shard inherits a backlog, which its window would mistake for the base delay.
     if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
-    if (!window.hasRoom(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
+    if (!window.hasCapacity(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
     // the shard can overtake those that have filled it.
-    return this.#ports.wal.window.hasRoom(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
+    return this.#ports.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
   }
 
   /** Makes `fitsInLog` count commands that will enter the log in the engine's next pass. */
@@ -433,7 +433,7 @@ export class Replica
       const waitsForUpdate = !request.notifyCommit || proposals.size >= UNAPPLIED_COMMANDS_FREE;
       const fits = waitsForUpdate
         ? this.fitsInLog(request, commands.length, bytes, nowMs)
-        : wal.window.hasRoom(request, bytes, nowMs);
+        : wal.window.hasCapacity(request, bytes, nowMs);
       if (!fits) {
         const isStalled = (window.isEmpty ? wal.window : window).isStalled(nowMs);
         return isStalled || this.trouble !== undefined ? "stall" : "backlog";

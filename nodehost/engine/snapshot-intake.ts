@@ -31,7 +31,7 @@ export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
   ports: ReplicaPorts,
-  { rate, room }: { readonly rate: RateLimit; readonly room: SnapshotSpaceGuard },
+  { rate, space }: { readonly rate: RateLimit; readonly space: SnapshotSpaceGuard },
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;
@@ -40,7 +40,7 @@ export async function receiveIncomingSnapshot(
   }
   refuseOld(replica, header);
   if (snapshot.index <= replica.raft.commit) return;
-  const watched = watch(room.checked(replica, snapshot.sizeBytes, rate.paced(chunks)), () =>
+  const watched = watch(space.checked(replica, snapshot.sizeBytes, rate.paced(chunks)), () =>
     refuseOld(replica, header),
   );
   const goOnAt = chunks.goOnAt === undefined ? undefined : (at: number): void => chunks.goOnAt?.(at);

@@ -1,7 +1,7 @@
 /**
  * Recovery after a loss of quorum: writes the log entry that makes one surviving replica the only voter of its shard.
  * Invariant: at the request of a master nothing is written unless the log still ends where the master saw it end. If
- * the log has grown, the shard has had a quorum again since the master looked.
+ * the log has grown, the shard has had a quorum again since the master checked.
  */
 
 import type { Env } from "../../shared/env/env.js";

@@ -51,7 +51,7 @@ export interface StartSpec {
   /**
    * Called when the state machine's disk was full during an update. The replica must then be restarted after a while.
    */
-  readonly noRoom?: (() => void) | undefined;
+  readonly onDiskFull?: (() => void) | undefined;
   /** Aborting it cancels the start, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -210,7 +210,7 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
     wait,
     slicer: ports.slicer,
     pace: ports.restoreRate,
-    noRoom: spec.noRoom,
+    onDiskFull: spec.onDiskFull,
     snapshotCompression,
   });
 }

@@ -1,4 +1,4 @@
-/** TurnPacer: a turn begins at once, but on a busy host it waits for a fast append to end. */
+/** TurnPacer: a turn begins immediately, but on a busy host it waits for a fast append to end. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Timers } from "../../shared/env/env.js";
@@ -58,7 +58,7 @@ function fire(timers: Set<() => void>): void {
   for (const call of due) call();
 }
 
-test("a turn begins at once, and only one at a time", () => {
+test("a turn begins immediately, and only one at a time", () => {
   const host = new Host();
   host.pace.want();
   host.pace.want();

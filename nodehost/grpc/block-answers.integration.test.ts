@@ -18,7 +18,7 @@ import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, encodeValue, isRefusal, objectApp, objectCalls, Refusal } from "../objects.js";
 import { type BlockStream, CallBlockAnswers } from "./block-answers.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 const List = defineObject("list", {
   initial: () => ({ items: [] as string[] }),
@@ -55,7 +55,7 @@ async function open(t: TestContext, storage: "memory" | "disk" = "memory") {
     const id = { client: "c", number: ++number, latestMs: Date.now() + 250_000, confirmed: 0 };
     return { shardId: 1, type: "list", key, name, args: encodeValue(args, name), id };
   };
-  const send = async (call: ObjectCall) => unwrapAnswer(await client.callObject(call, PATIENT));
+  const send = async (call: ObjectCall) => unwrapAnswer(await client.callObject(call, LONG_TIMEOUT));
   await eventually("a leader", () => send(callOf("first", "add", "")));
   batches.length = 0;
   return { host, client, batches, callOf, send };
@@ -144,8 +144,8 @@ test("calls with other deadlines, clients or signals do not depend on each other
   const other = callOf("a", "add", "x");
   const ends = Promise.all(
     [
-      client.callObject(callOf("a", "items"), { ...PATIENT, signal: leaving.signal }),
-      client.callObject(callOf("a", "items"), PATIENT),
+      client.callObject(callOf("a", "items"), { ...LONG_TIMEOUT, signal: leaving.signal }),
+      client.callObject(callOf("a", "items"), LONG_TIMEOUT),
       client.callObject(callOf("a", "items"), { timeoutMs: 2 * HANG_MS }),
       client.callObject({ ...other, id: { ...(other.id ?? assert.fail()), client: "d" } }, { timeoutMs: 2 * HANG_MS }),
     ].map((call) => endOf(call.then(() => "answered"))),

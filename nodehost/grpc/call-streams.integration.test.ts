@@ -20,11 +20,11 @@ import { CallWindow } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
 /** For calls that must not end by their timeout. */
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 type Calls = CallStreamsOptions["calls"];
 const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId: 0, leaderTerm: 0 };
 
-/** The clock of the streams stands still by default, so windows and turns do not depend on the machine. */
+/** The clock of the streams is frozen by default, so windows and turns do not depend on the machine. */
 async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemory) {
   const env = createSteadyEnv();
   const limits = new GrpcServerLimiter(env, memory);
@@ -79,7 +79,7 @@ test("each caller gets its own reply or error, in any order", async (t) => {
   });
   const words = Array.from({ length: 300 }, (_, i) => `word ${i}`);
   const wrong = [client.propose(1, "no"), client.propose(1, "bug")].map(endOf);
-  const answers = await Promise.all(words.map((word, i) => client.propose(i % 7, word, PATIENT)));
+  const answers = await Promise.all(words.map((word, i) => client.propose(i % 7, word, LONG_TIMEOUT)));
   assert.deepEqual(
     answers.map(({ data }) => Buffer.from(data).toString()),
     words.map((word) => word.toUpperCase()),
@@ -99,8 +99,8 @@ test("a shard that never replies leaves a part of the window to the others", asy
       return WRITTEN;
     },
   });
-  const waiting = Array.from({ length: 2_000 }, () => client.propose(1, "x", PATIENT));
-  const others = Array.from({ length: 2_000 }, () => client.propose(2, "x", PATIENT));
+  const waiting = Array.from({ length: 2_000 }, () => client.propose(1, "x", LONG_TIMEOUT));
+  const others = Array.from({ length: 2_000 }, () => client.propose(2, "x", LONG_TIMEOUT));
   await Promise.all(others);
   assert.equal(open, 512, "half of the first window");
   stuck.open();
@@ -119,9 +119,9 @@ test("batches count as their number of commands: under overload they wait in the
     },
   });
   const batches = Array.from({ length: 100 }, (_, i) => Array.from({ length: 64 }, (_, k) => `${i}.${k}`));
-  const answers = batches.map((batch) => client.proposeBatch(1, batch, PATIENT));
+  const answers = batches.map((batch) => client.proposeBatch(1, batch, LONG_TIMEOUT));
   // This call follows the batches on one stream, so after its answer the host has every batch that the window allows.
-  await client.propose(2, "x", PATIENT);
+  await client.propose(2, "x", LONG_TIMEOUT);
   assert.equal(open, 512, "half of the first window");
   stuck.open();
   for (const [i, answer] of (await Promise.all(answers)).entries()) {
@@ -136,12 +136,12 @@ test("a large reply is sent in parts, between which other replies are sent", asy
   const large = Buffer.alloc(8 * 1024 * 1024, "0123456789");
   const ended: string[] = [];
   const { client } = await serve(t, { read: async () => ({ data: large, applied: 1, found: true }) });
-  await client.propose(1, "x", PATIENT);
-  const reading = client.read(1, "q", PATIENT).then((data) => {
+  await client.propose(1, "x", LONG_TIMEOUT);
+  const reading = client.read(1, "q", LONG_TIMEOUT).then((data) => {
     ended.push("read");
     return data;
   });
-  await client.propose(1, "x", PATIENT).then(() => ended.push("write"));
+  await client.propose(1, "x", LONG_TIMEOUT).then(() => ended.push("write"));
   assert.ok(large.equals((await reading) ?? Buffer.alloc(0)));
   assert.deepEqual(ended, ["write", "read"]);
 });
@@ -167,14 +167,14 @@ test("a client that does not read replies is refused before its reads fill the m
   stream.pause();
   const calls = Array.from({ length: 1_000 }, (_, i) => ({ id: 1 + i, read: { shardId: 1 } }));
   stream.write({ calls });
-  await client.propose(1, "x", PATIENT);
+  await client.propose(1, "x", LONG_TIMEOUT);
   const ended = new Map<number, AnswerSent>();
   stream.on("data", ({ answers }: CallsReplySent) => {
     for (const answer of answers ?? []) if (answer.more !== true) ended.set(answer.id ?? 0, answer);
   });
   await eventually("lookups end", async () => {
     const before = made;
-    for (let i = 0; i < 20; i++) await client.propose(1, "x", PATIENT);
+    for (let i = 0; i < 20; i++) await client.propose(1, "x", LONG_TIMEOUT);
     return made > 0 && made === before;
   });
   assert.ok(made < 100, `${made} answers of 1 MiB in memory`);
@@ -212,7 +212,7 @@ test("a closing host replies to accepted calls, and reports which calls it did n
       return WRITTEN;
     },
   });
-  const calls = Array.from({ length: 600 }, () => endOf(client.propose(1, "x", PATIENT)));
+  const calls = Array.from({ length: 600 }, () => endOf(client.propose(1, "x", LONG_TIMEOUT)));
   // Sent on the same stream, so when it is answered, the host has received the calls above.
   await eventually("the host has them", async () => endOf(client.read(2, "q")));
   const closing = streams.close();
@@ -234,7 +234,7 @@ test("when the connection breaks, sent calls are unknown, and waiting ones had n
       return WRITTEN;
     },
   });
-  const calls = Array.from({ length: 600 }, () => endOf(client.propose(1, "x", PATIENT)));
+  const calls = Array.from({ length: 600 }, () => endOf(client.propose(1, "x", LONG_TIMEOUT)));
   await eventually("the host has its part", () => taken === 512);
   server.forceShutdown();
   const ends = await Promise.all(calls);
@@ -254,10 +254,10 @@ test("a call ends at its timeout or with its signal, and says whether it was sen
     },
   });
   const stop = new AbortController();
-  const sent = endOf(client.propose(1, "x", { ...PATIENT, signal: stop.signal }));
+  const sent = endOf(client.propose(1, "x", { ...LONG_TIMEOUT, signal: stop.signal }));
   await eventually("the host has it", () => taken === 1);
   const late = Array.from({ length: 520 }, () => endOf(client.propose(1, "x", { timeoutMs: 20 })));
-  const waiting = endOf(client.propose(1, "x", { ...PATIENT, signal: stop.signal }));
+  const waiting = endOf(client.propose(1, "x", { ...LONG_TIMEOUT, signal: stop.signal }));
   const ends = new Set(await Promise.all(late));
   assert.deepEqual([...ends].sort(), ["DL_ERR_SYSTEM_BUSY rejected", "DL_ERR_TIMEOUT unknown"]);
   stop.abort();
@@ -267,10 +267,10 @@ test("a call ends at its timeout or with its signal, and says whether it was sen
 
 test("an unused stream ends, so that the program can exit; the next call opens another", async (t) => {
   const { client, streams } = await serve(t, {});
-  await client.propose(1, "x", PATIENT);
+  await client.propose(1, "x", LONG_TIMEOUT);
   assert.equal(streams.count, 1);
   await eventually("it ends", () => streams.count === 0);
-  await client.propose(1, "x", PATIENT);
+  await client.propose(1, "x", LONG_TIMEOUT);
   assert.equal(streams.count, 1);
 });
 
@@ -322,13 +322,13 @@ test("ShardClient does not repeat a call that waited too long in the client", as
   });
   const client = new ShardClient(async () => [address]);
   t.after(() => client.close());
-  const patient = Array.from({ length: 512 }, () => client.propose(1, "x", PATIENT));
+  const longCalls = Array.from({ length: 512 }, () => client.propose(1, "x", LONG_TIMEOUT));
   await eventually("the window is full", () => taken === 512);
   const attempts = t.mock.method(client.host(address), "sendProposal");
   assert.equal(await endOf(client.propose(1, "x", { timeoutMs: 500 })), "DL_ERR_SYSTEM_BUSY rejected");
   assert.equal(attempts.mock.callCount(), 1);
   stuck.open();
-  await Promise.all([...patient, client.propose(1, "x", PATIENT)]);
+  await Promise.all([...longCalls, client.propose(1, "x", LONG_TIMEOUT)]);
   assert.equal(taken, 513, "the refused call is never sent");
 });
 
@@ -342,20 +342,20 @@ test("a full queue refuses a write of a ShardClient without an attempt, at the e
   t.after(() => client.close());
   const host = client.host(address);
   // The client learns the address of each shard with its first call.
-  client.propose(1, "x", PATIENT).catch(() => {});
-  await client.propose(2, "x", PATIENT);
-  for (let i = 0; i < 512 + QUEUED_CALLS_MAX; i++) host.propose(1, "x", PATIENT).catch(() => {});
-  const { message, retryable }: OpError = await host.propose(1, "x", PATIENT).catch((error) => error);
+  client.propose(1, "x", LONG_TIMEOUT).catch(() => {});
+  await client.propose(2, "x", LONG_TIMEOUT);
+  for (let i = 0; i < 512 + QUEUED_CALLS_MAX; i++) host.propose(1, "x", LONG_TIMEOUT).catch(() => {});
+  const { message, retryable }: OpError = await host.propose(1, "x", LONG_TIMEOUT).catch((error) => error);
   const attempts = t.mock.method(host, "propose");
   let hasTurned = false;
   setImmediate(() => {
     hasTurned = true;
   });
   const refusal = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected", message, retryable };
-  await assert.rejects(client.propose(1, "x", PATIENT), refusal);
+  await assert.rejects(client.propose(1, "x", LONG_TIMEOUT), refusal);
   assert.deepEqual([hasTurned, attempts.mock.callCount()], [true, 0]);
   assert.equal(await endOf(client.propose(1, "x", { signal: AbortSignal.abort() })), "DL_ERR_ABORTED rejected");
-  assert.equal(await endOf(client.propose(2, "x", PATIENT)), "answered", "other shards go on");
+  assert.equal(await endOf(client.propose(2, "x", LONG_TIMEOUT)), "answered", "other shards continue");
 });
 
 test("calls that stay open while the window shrinks do not make the host refuse others", async (t) => {
@@ -364,10 +364,10 @@ test("calls that stay open while the window shrinks do not make the host refuse 
   const { client } = await serve(t, {
     propose: async ({ shardId }) => (shardId === 1 ? stuck.opened.then(() => WRITTEN) : WRITTEN),
   });
-  const waiting = Array.from({ length: 512 }, () => client.propose(1, "x", PATIENT));
-  await client.propose(2, "x", PATIENT);
+  const waiting = Array.from({ length: 512 }, () => client.propose(1, "x", LONG_TIMEOUT));
+  await client.propose(2, "x", LONG_TIMEOUT);
   t.mock.method(CallWindow.prototype, "share", () => 16);
-  for (let i = 0; i < 2; i++) await client.propose(2, "x", PATIENT);
+  for (let i = 0; i < 2; i++) await client.propose(2, "x", LONG_TIMEOUT);
   stuck.open();
   await Promise.all(waiting);
 });

@@ -120,7 +120,7 @@ export class CallStreams {
 
   #share(): number {
     const nowMs = this.#options.env.now();
-    this.#window.look(nowMs);
+    this.#window.measure(nowMs);
     let active = 0;
     for (const { lastCallMs } of this.#streams) if (nowMs - lastCallMs < IDLE_MS) active += 1;
     return this.#window.share(active);

@@ -7,7 +7,7 @@ import { CallWindow } from "./call-window.js";
 function run(window: CallWindow, fromMs: number, perMs: number, latencyMs: number): number {
   for (let ms = fromMs; ms < fromMs + 1_000; ms++) {
     for (let i = 0; i < perMs; i++) window.onAnswer(latencyMs, ms);
-    window.look(ms);
+    window.measure(ms);
   }
   return fromMs + 1_000;
 }
@@ -46,7 +46,7 @@ test("the window holds 400 ms of expensive calls, and grows again step by step w
       window.onAnswer(5, nowMs);
       meter.applicationMs += costMs;
     }
-    window.look(nowMs);
+    window.measure(nowMs);
     return window.calls;
   };
   assert.deepEqual([0, 5, 5, 5, 0].map(measure), new Array(5).fill(1_024), "a few measurements can be chance");

@@ -35,7 +35,7 @@ const BUSY_SHARE = 0.25;
 const EXPENSIVE_MEASUREMENTS = 4;
 const CALLS_MAX = 65_536;
 /** Duration of a measurement, in milliseconds. */
-const LOOK_MS = 125;
+const SAMPLE_MS = 125;
 /** Minimum window (limit on open calls) of a stream, regardless of the number of streams. */
 const STREAM_MIN = 16;
 
@@ -82,9 +82,9 @@ export class CallWindow {
    * iteration, not between them. Otherwise the remaining answers would count for the next measurement, and the window
    * would oscillate.
    */
-  look(nowMs: TimeMs): void {
+  measure(nowMs: TimeMs): void {
     const passedMs = nowMs - (this.#sinceMs ?? nowMs);
-    if (passedMs < LOOK_MS || this.#answered === 0) return;
+    if (passedMs < SAMPLE_MS || this.#answered === 0) return;
     this.#shortestMs = Math.min(this.#shortestMs, this.#latencySumMs / this.#answered);
     const wanted = (this.#answered / passedMs) * (2 * this.#shortestMs + WAIT_MS);
     this.#calls = Math.round(Math.min(Math.max(wanted, this.#minimum(passedMs)), CALLS_MAX));
@@ -95,14 +95,14 @@ export class CallWindow {
   }
 
   /**
-   * Returns the current minimum of the window. The minimum at most doubles every `LOOK_MS`. This limit on its growth is
+   * Returns the current minimum of the window. The minimum at most doubles every `SAMPLE_MS`. This growth limit is
    * needed because little application code runs during a slow disk write, so calls then appear cheap. Without the
    * limit, one such write would admit seconds of work.
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;
     const affordable = workMs < BUSY_SHARE * passedMs ? WINDOW_CALLS_MIN : (WORK_MS * this.#answered) / workMs;
-    const reachable = this.#calls * 2 ** (passedMs / LOOK_MS);
+    const reachable = this.#calls * 2 ** (passedMs / SAMPLE_MS);
     this.#affordable = [...this.#affordable, affordable].slice(-EXPENSIVE_MEASUREMENTS);
     const kept = Math.min(this.#calls, Math.max(...this.#affordable));
     return Math.min(WINDOW_CALLS_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));

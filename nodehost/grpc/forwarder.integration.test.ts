@@ -21,7 +21,7 @@ import { type IMasterClient, NodeHost, type NodeHostOptions } from "../index.js"
 import { SimBroker } from "../testkit/bus/sim-bus.js";
 import { Forwarder } from "./forwarder.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const OFFERS = { apiAddress: "127.0.0.1:0", apps: [kvApp()] };
 const QUERY = encodeKvQuery({ op: "get", key: kvBytes("a") });
 const ca = new TestCa();
@@ -142,7 +142,7 @@ test("the same on a call stream", async (t) => {
   assert.equal(textOf(answers[1]?.["read"] as Fields), "1");
 });
 
-test("a watched query goes on through a host without a replica", async (t) => {
+test("a watched query continues through a host without a replica", async (t) => {
   const cluster = await shardOn(t, 1);
   const outsider = await openOutsider(t, () => viewOf(SHARD, [cluster.host(0)]));
   const stream = stubOf(t, outsider).stub.Watch({ shardId: SHARD, query: QUERY, timeoutMs: HANG_MS });
@@ -163,7 +163,10 @@ test("a call is forwarded once: two hosts that point at each other refuse it", a
   for (const host of pair) {
     const client = new HostClient(host.apiAddress);
     t.after(() => client.close());
-    await assert.rejects(client.propose(SHARD, "x", PATIENT), { code: "DL_ERR_SHARD_NOT_FOUND", outcome: "rejected" });
+    await assert.rejects(client.propose(SHARD, "x", LONG_TIMEOUT), {
+      code: "DL_ERR_SHARD_NOT_FOUND",
+      outcome: "rejected",
+    });
   }
 });
 
@@ -175,13 +178,13 @@ test("a write without a quorum ends unknown here, too", async (t) => {
   const outsider = await openOutsider(t, () => viewOf(SHARD, [cluster.host(leader)]));
   const client = new HostClient(outsider.apiAddress);
   t.after(() => client.close());
-  await insist(() => client.propose(SHARD, kvPut("a", "1"), PATIENT));
+  await insist(() => client.propose(SHARD, kvPut("a", "1"), LONG_TIMEOUT));
   await cluster.host(1 - leader).close();
   const lonely = client.propose(SHARD, kvPut("a", "2"), { timeoutMs: 100 });
   await assert.rejects(lonely, { code: "DL_ERR_TIMEOUT", outcome: "unknown" });
 });
 
-test("only a write that certainly had no effect goes on to the next host", async () => {
+test("only a write that certainly had no effect is sent to the next host", async () => {
   const hosts = ["a", "b", "c"].map((hostId) => ({ hostId, raftAddress: "", apiAddress: hostId, incarnation: 1 }));
   const options = { hostId: "c", registry: { hostsOf: async () => hosts }, tls: undefined, now: () => 0 };
   const refusal = new OpError("DL_ERR_SHARD_NOT_FOUND");
@@ -208,7 +211,7 @@ test("only a write that certainly had no effect goes on to the next host", async
   assert.equal(await endOf(refusal, busy), " DL_ERR_SYSTEM_BUSY rejected");
 });
 
-test("with roles: the first host checks the caller, and only calls for data go on", async (t) => {
+test("with roles: the first host checks the caller, and only calls for data are forwarded", async (t) => {
   const mutualTls = ca.issue("host");
   const cluster = await shardOn(t, 1, { mutualTls });
   const outsider = await openOutsider(t, () => viewOf(SHARD, [cluster.host(0)]), { mutualTls });
@@ -218,9 +221,9 @@ test("with roles: the first host checks the caller, and only calls for data go o
     return client;
   };
   const reader = clientOf("/OU=drumline-read/CN=eve");
-  await assert.rejects(reader.read(SHARD, QUERY, PATIENT), { code: "DL_ERR_PERMISSION_DENIED" });
+  await assert.rejects(reader.read(SHARD, QUERY, LONG_TIMEOUT), { code: "DL_ERR_PERMISSION_DENIED" });
   const app = clientOf("/CN=shop");
-  await insist(() => app.propose(SHARD, kvPut("a", "1"), PATIENT));
+  await insist(() => app.propose(SHARD, kvPut("a", "1"), LONG_TIMEOUT));
   await assert.rejects(app.requestDeleteReplica(SHARD, 1, 0), { code: "DL_ERR_PERMISSION_DENIED" });
   const admin = clientOf("/OU=drumline-admin/CN=ann");
   await assert.rejects(admin.requestDeleteReplica(SHARD, 1, 0), { code: "DL_ERR_SHARD_NOT_FOUND" });

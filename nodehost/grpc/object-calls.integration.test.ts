@@ -12,7 +12,7 @@ import { Hosts } from "../../test/kit/hosts.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 
 const API = { apiAddress: "127.0.0.1:0" };
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const id = { client: "c", number: 7, latestMs: 9_000, confirmed: 5 };
 const args = new Uint8Array([1, 2, 3]);
 const CALL: ObjectCall = { shardId: 4, type: "account", key: "größe", name: "deposit", args, id };
@@ -35,7 +35,7 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
   const host = (await Hosts.open(t, 1, API)).host(0);
   const client = new HostClient(host.apiAddress);
   t.after(() => client.close());
-  await assert.rejects(client.callObject(CALL, PATIENT), { code: "DL_ERR_SHARD_NOT_READY", retryable: true });
+  await assert.rejects(client.callObject(CALL, LONG_TIMEOUT), { code: "DL_ERR_SHARD_NOT_READY", retryable: true });
   const seen: ObjectCall[] = [];
   const listings: ObjectListing[] = [];
   const value = Buffer.from("value");
@@ -47,20 +47,20 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
       return { value, index: 7 };
     }, listings),
   );
-  assert.deepEqual(await client.callObject(CALL, PATIENT), { value, index: 7 });
+  assert.deepEqual(await client.callObject(CALL, LONG_TIMEOUT), { value, index: 7 });
   assert.deepEqual(
     { ...seen[0], args: new Uint8Array(seen[0]?.args ?? []), id: { ...seen[0]?.id } },
     { ...CALL, id: { ...id, alias: "" }, caller: undefined, needsSchema: false },
   );
-  const refused = await client.callObject({ ...CALL, name: "refused" }, PATIENT);
+  const refused = await client.callObject({ ...CALL, name: "refused" }, LONG_TIMEOUT);
   assert.deepEqual(refused, { value, refusal: "insufficient", index: 8 });
   const failed = { code: "DL_ERR_COMMAND_FAILED", outcome: "rejected", message: /account\.fails, 12ab/ };
-  await assert.rejects(client.callObject({ ...CALL, name: "fails" }, PATIENT), failed);
+  await assert.rejects(client.callObject({ ...CALL, name: "fails" }, LONG_TIMEOUT), failed);
   const { id: _, ...query } = CALL;
-  await client.callObject(query, PATIENT);
+  await client.callObject(query, LONG_TIMEOUT);
   assert.deepEqual([seen.at(-1)?.id, seen.at(-1)?.caller], [undefined, undefined]);
-  assert.deepEqual(await client.listObjects({ shardId: 4, type: "account", limit: 2 }, PATIENT), ["a", "b"]);
-  await client.listObjects({ shardId: 4, type: "account", after: "b", limit: 2 }, PATIENT);
+  assert.deepEqual(await client.listObjects({ shardId: 4, type: "account", limit: 2 }, LONG_TIMEOUT), ["a", "b"]);
+  await client.listObjects({ shardId: 4, type: "account", after: "b", limit: 2 }, LONG_TIMEOUT);
   assert.deepEqual(listings, [
     { shardId: 4, type: "account", limit: 2 },
     { shardId: 4, type: "account", limit: 2, after: "b" },
@@ -74,7 +74,7 @@ test("calls and answers of any legal size travel, and one that is too big harms 
   t.after(() => client.close());
   const echo = async (bytes: number): Promise<boolean> => {
     const sent = Buffer.alloc(bytes, "abc");
-    return sent.equals((await client.callObject({ ...CALL, args: sent }, PATIENT)).value);
+    return sent.equals((await client.callObject({ ...CALL, args: sent }, LONG_TIMEOUT)).value);
   };
   const sizes = [1, 256 * 1024, 256 * 1024 + 1, 2 * LIMITS.objectStateBytesMax, LIMITS.commandBytesMax];
   const echoes = Promise.all(sizes.map(echo));
@@ -103,7 +103,7 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
     if (host === 2) return done;
     throw new OpError(host === 0 ? "DL_ERR_CLOSED" : "DL_ERR_NOT_LEADER");
   };
-  assert.deepEqual(await shards.callObject(CALL, PATIENT), done);
+  assert.deepEqual(await shards.callObject(CALL, LONG_TIMEOUT), done);
   assert.deepEqual(
     calls.splice(0),
     [0, 1, 2].map((host) => ({ host, number: 7 })),
@@ -115,13 +115,13 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
   };
   const another = new ShardClient(async () => addresses);
   t.after(() => another.close());
-  assert.deepEqual(await another.callObject(CALL, PATIENT), done, "a host that reports a timeout is not silent");
+  assert.deepEqual(await another.callObject(CALL, LONG_TIMEOUT), done, "a host that reports a timeout is not silent");
   calls.length = 0;
 
   answer = () => {
     throw new OpError("DL_ERR_COMMAND_FAILED");
   };
-  await assert.rejects(shards.callObject(CALL, PATIENT), { code: "DL_ERR_COMMAND_FAILED", outcome: "rejected" });
+  await assert.rejects(shards.callObject(CALL, LONG_TIMEOUT), { code: "DL_ERR_COMMAND_FAILED", outcome: "rejected" });
   assert.equal(calls.splice(0).length, 1, "the application's error is the answer");
 
   answer = () => {
@@ -134,7 +134,7 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
   });
   assert.equal(new Set(calls.map(({ host }) => host)).size, 2);
   shards.close();
-  await assert.rejects(shards.callObject(CALL, PATIENT), { code: "DL_ERR_CLOSED" });
+  await assert.rejects(shards.callObject(CALL, LONG_TIMEOUT), { code: "DL_ERR_CLOSED" });
 });
 
 test("a call goes to a third host if the first two respond, although their replicas never answer it", async (t) => {
@@ -152,7 +152,7 @@ test("a call goes to a third host if the first two respond, although their repli
   });
   const shards = new ShardClient(async () => addresses);
   t.after(() => shards.close());
-  assert.deepEqual(await shards.callObject(CALL, PATIENT), done);
+  assert.deepEqual(await shards.callObject(CALL, LONG_TIMEOUT), done);
   assert.deepEqual([asked.slice(0, 2), asked.at(-1)], [[0, 1], 2]);
 });
 
@@ -170,7 +170,7 @@ test("objects learn the authenticated name of their caller, who needs the role d
   const callAs = async (name: string, subject: string): Promise<void> => {
     const client = new HostClient(host.apiAddress, { tls: ca.issue(name, { usage: "clientAuth", subject }) });
     t.after(() => client.close());
-    await client.callObject(CALL, PATIENT);
+    await client.callObject(CALL, LONG_TIMEOUT);
   };
   await callAs("shop", "/CN=shop 7");
   await assert.rejects(callAs("reader", "/OU=drumline-read/CN=eve"), { code: "DL_ERR_PERMISSION_DENIED" });

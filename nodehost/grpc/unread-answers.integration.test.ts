@@ -22,7 +22,7 @@ const collect: () => void = runInNewContext("gc");
 const { read, watch, propose } = NODE_HOST_SERVICE;
 const MIB = 1024 * 1024;
 const ANSWER = new Uint8Array(4 * MIB);
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 /** 256 MiB of answers, more than a host keeps for all clients. */
 const CONNECTIONS = 8;
 const READS = 8;
@@ -86,7 +86,7 @@ async function hostOf(t: TestContext, app: App): Promise<NodeHost> {
   const host = await NodeHost.open({ ...addresses, dataDir: await tempDir(), env: createSteadyEnv(), rttMs: 10 });
   t.after(() => host.close());
   await host.startApp(new Map([[1, host.raftAddress]]), false, app, { shardId: 1, replicaId: 1 });
-  await host.waitReady(1, PATIENT);
+  await host.waitReady(1, LONG_TIMEOUT);
   return host;
 }
 
@@ -169,11 +169,11 @@ test("an idle watch keeps no copy of a value that was read", async (t) => {
 
 test("answers of writes are dropped for a client that does not read them", async (t) => {
   const host = await hostOf(t, LARGE);
-  const message = propose.requestSerialize({ shardId: 1, command: Buffer.of(1), ...PATIENT });
+  const message = propose.requestSerialize({ shardId: 1, command: Buffer.of(1), ...LONG_TIMEOUT });
   assert.ok((await refusedOf(t, host, [propose.path, message], 64)) >= 40);
   const client = new HostClient(host.apiAddress);
   t.after(() => client.close());
-  assert.equal((await client.propose(1, "x", PATIENT)).data.length, ANSWER.length);
+  assert.equal((await client.propose(1, "x", LONG_TIMEOUT)).data.length, ANSWER.length);
 });
 
 test("queries and watches of objects do not run while there is no memory for their answers", async (t) => {
@@ -186,7 +186,7 @@ test("queries and watches of objects do not run while there is no memory for the
   const host = await hostOf(t, objectApp("blobs", [Blob]));
   const objects = objectCalls(host);
   const call = { shardId: 1, type: "blob", key: "a", name: "large", args: encodeValue([], "args") };
-  const options = { ...PATIENT, lookUp: () => Promise.reject(new OpError("DL_ERR_SYSTEM_BUSY")) };
+  const options = { ...LONG_TIMEOUT, lookUp: () => Promise.reject(new OpError("DL_ERR_SYSTEM_BUSY")) };
   const busy = { code: "DL_ERR_SYSTEM_BUSY" };
   await assert.rejects(objects.call(call, options), busy);
   await assert.rejects(objects.list({ shardId: 1, type: "blob", limit: 1 }, options), busy);

@@ -52,7 +52,7 @@ test("a witness is added and started over gRPC, and refuses reads and writes", a
   const shard = new ShardClient(async () => apis);
   t.after(() => shard.close());
   await shard.propose(SHARD, kvPut("a", "2"), LONG);
-  assert.equal(await cluster.get(first, "a"), "2", "a client goes on to another member");
+  assert.equal(await cluster.get(first, "a"), "2", "a client moves to another member");
 
   assert.ok(cluster.host(2).stats(SHARD).firstIndex > 1, "it began with a snapshot");
   await cluster.host(2).close();

@@ -37,7 +37,7 @@ test("each instance runs a host of its own, and a killed one comes back with its
     return row.pid === second.pid ? undefined : row;
   });
   assert.equal(again.hostId, second.hostId);
-  assert.equal(rowOf(1).pid, first.pid, "the other one goes on");
+  assert.equal(rowOf(1).pid, first.pid, "the other one continues");
   await instances.close();
   for (const { pid } of [first, again]) assert.throws(() => process.kill(pid, 0), /ESRCH/);
 });

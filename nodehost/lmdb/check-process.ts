@@ -73,7 +73,7 @@ export class CheckProcess {
     if (this.#settle === undefined) return;
     this.#timer?.refresh();
     this.#stdout = (this.#stdout + text.replaceAll(".", "")).slice(-OUTPUT_LENGTH_MAX);
-    if (this.#child.killed || !this.#stdout.includes(CheckProgressLine.Sound)) return;
+    if (this.#child.killed || !this.#stdout.includes(CheckProgressLine.Healthy)) return;
     if (this.#idle.has(this.#program)) this.#kill();
     else {
       this.#idle.set(this.#program, this);

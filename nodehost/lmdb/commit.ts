@@ -23,7 +23,7 @@ const PROBE_STEP_BYTES = 1024 * 1024;
  * A commit that fails on a full disk has used up all free space. If this many bytes can be written later, space was
  * freed.
  */
-const NEW_ROOM_BYTES = 64 * 1024;
+const FREED_BYTES_MIN = 64 * 1024;
 
 /**
  * Commits to one LMDB environment. The lmdb package prints each failed commit on stderr. So once a commit has found the
@@ -47,7 +47,7 @@ export class LmdbWriter {
     if (this.#full !== undefined) {
       this.#asked += 1;
       const isDue = this.#asked > 2 && Number.isInteger(Math.log2(this.#asked));
-      if (!isDue && (await isDiskFullAt(this.#directory, NEW_ROOM_BYTES))) throw this.#full;
+      if (!isDue && (await isDiskFullAt(this.#directory, FREED_BYTES_MIN))) throw this.#full;
     }
     try {
       this.#mark?.onCommit("running");

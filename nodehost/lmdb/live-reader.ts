@@ -70,7 +70,7 @@ async function check({ directory, isWhole }: CheckRequest, checker: RecordChecke
   readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
   // Close the file first, because the host may remove or replace the file as soon as it has the verdict.
   await db.close();
-  writeSync(STDOUT, CheckProgressLine.Sound);
+  writeSync(STDOUT, CheckProgressLine.Healthy);
 }
 
 function lowerPriority(): void {

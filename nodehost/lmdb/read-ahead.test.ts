@@ -54,16 +54,16 @@ for (const [name, sizeOf] of [
 
 test("a scan completes regardless of the file's content", async () => {
   const file = await fileOf(40, (n) => (n % 8 === 0 ? 5_000 : 100));
-  const sound = readFileSync(file);
+  const intact = readFileSync(file);
   const scan = (path: string) => withReadAhead(path, async (pass) => await pass(Number.MAX_SAFE_INTEGER));
   const offset = fc.oneof(fc.nat(160), fc.nat(4_095));
-  const changes = fc.array(fc.tuple(fc.nat(sound.length / 4_096 - 1), offset, fc.nat(255)), {
+  const changes = fc.array(fc.tuple(fc.nat(intact.length / 4_096 - 1), offset, fc.nat(255)), {
     minLength: 8,
     maxLength: 40,
   });
   await fc.assert(
     fc.asyncProperty(changes, async (some) => {
-      const damaged = Buffer.from(sound);
+      const damaged = Buffer.from(intact);
       for (const [page, at, byte] of some) damaged[4_096 * page + at] = byte;
       writeFileSync(file, damaged);
       await scan(file);

@@ -26,12 +26,12 @@ import {
  * The amount of data that is read ahead at a time. A scan needs space for about three such windows in the page cache.
  */
 const WINDOW_BYTES = 32 * 1024 * 1024;
-const BRANCHES_AT_ONCE = 256;
+const BRANCHES_PER_STEP = 256;
 /**
  * The largest size of one read, the largest gap between two wanted pages that one read may span, and the number of
  * concurrent reads. Reading across a gap of `gapBytes` costs less than a second read.
  */
-const READ = { bytes: 512 * 1024, gapBytes: 64 * 1024, atOnce: 2 };
+const READ = { bytes: 512 * 1024, gapBytes: 64 * 1024, concurrency: 2 };
 
 class ReadAhead {
   readonly #windows: AsyncGenerator<number>;
@@ -146,7 +146,7 @@ interface TreeFile {
 
 class Tree {
   readonly #file: TreeFile;
-  readonly #buffers = Array.from({ length: READ.atOnce }, () => Buffer.allocUnsafeSlow(READ.bytes));
+  readonly #buffers = Array.from({ length: READ.concurrency }, () => Buffer.allocUnsafeSlow(READ.bytes));
 
   constructor(file: TreeFile) {
     this.#file = file;
@@ -157,7 +157,7 @@ class Tree {
    * Leaves have the depth 1.
    */
   async *below(pages: readonly number[], depth: number): AsyncGenerator<number> {
-    const step = depth > 1 ? BRANCHES_AT_ONCE : this.#file.windowLeaves;
+    const step = depth > 1 ? BRANCHES_PER_STEP : this.#file.windowLeaves;
     for (let at = 0; at < pages.length; at += step) {
       const some = pages.slice(at, at + step);
       if (depth > 1) yield* this.below((await this.#parse(some, childrenOf)).flat(), depth - 1);

@@ -98,7 +98,7 @@ async function walk(directory: string, mode: string): Promise<void> {
 
 try {
   await walk(process.argv[2] ?? "", process.argv[3] ?? "read");
-  writeSync(STDOUT, CheckProgressLine.Sound);
+  writeSync(STDOUT, CheckProgressLine.Healthy);
 } catch (error) {
   writeSync(STDERR, `${errorText(error)}\n`);
   writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);

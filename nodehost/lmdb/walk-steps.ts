@@ -5,7 +5,7 @@
 export const CheckProgressLine = {
   /** The child is about to open the environment. A crash after this line is attributed to damaged pages. */
   Begun: "drumline walk: begun\n",
-  Sound: "drumline walk: sound\n",
+  Healthy: "drumline walk: sound\n",
   Damaged: "drumline walk: damaged\n",
   /** An error of the operating system stopped the child. That says nothing about the pages. */
   Hindered: "drumline walk: hindered\n",

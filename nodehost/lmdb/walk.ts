@@ -132,7 +132,7 @@ interface Ending {
 
 /** Decides the result of a check from the progress lines that the child has printed, and from how it exited. */
 export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCheckResult["verdict"] {
-  if (stdout.includes(CheckProgressLine.Sound)) return "sound";
+  if (stdout.includes(CheckProgressLine.Healthy)) return "sound";
   if (stdout.includes(CheckProgressLine.Damaged)) return "damaged";
   if (!stdout.includes(CheckProgressLine.Begun)) return "notBegun";
   // Windows has no signals: there a crash gives an exit code with the highest bit set.

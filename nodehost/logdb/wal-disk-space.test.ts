@@ -149,12 +149,12 @@ test("disk space without live data is returned on request, and the log continues
 
 test("zeros are written twice as fast as the log fills its segment, in steps of 1 MiB while that suffices", () => {
   const MiB = 2 ** 20;
-  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 0 }), MiB);
-  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: MiB / 8 }), MiB);
-  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, roomLeft: 32 * MiB, filled: 2 * MiB }), 8 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, spaceLeft: 32 * MiB, filled: 0 }), MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, spaceLeft: 32 * MiB, filled: MiB / 8 }), MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 64 * MiB, spaceLeft: 32 * MiB, filled: 2 * MiB }), 8 * MiB);
   // The log is already waiting for the segment.
-  assert.equal(zeroFillStepBytes({ zerosLeft: 10 * MiB, roomLeft: 0, filled: 4 * MiB }), 20 * MiB);
-  assert.equal(zeroFillStepBytes({ zerosLeft: 200 * MiB, roomLeft: 0, filled: 0 }), 32 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 10 * MiB, spaceLeft: 0, filled: 4 * MiB }), 20 * MiB);
+  assert.equal(zeroFillStepBytes({ zerosLeft: 200 * MiB, spaceLeft: 0, filled: 0 }), 32 * MiB);
 });
 
 for (const [what, before] of [

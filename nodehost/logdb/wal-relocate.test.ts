@@ -193,11 +193,11 @@ test("a segment full of live blocks is skipped while others free space, and move
     host.clock.advance(delayMs - 1);
     await db.append([compacted(A, to)]);
   }
-  assert.equal(db.metrics().relocatedBytes, 0, "others make room");
+  assert.equal(db.metrics().relocatedBytes, 0, "others free space");
   // No append comes any more: the blocks must be moved all the same.
   host.clock.advance(delayMs);
   for (let i = 0; i < 200; i++) await settle();
-  assert.ok(db.metrics().relocatedBytes > 20_000, "nothing else made room");
+  assert.ok(db.metrics().relocatedBytes > 20_000, "nothing else freed space");
   await db.close();
 });
 

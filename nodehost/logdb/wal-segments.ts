@@ -156,12 +156,12 @@ export class SegmentSet {
   }
 
   /**
-   * Creates an empty segment of at least `minBytes`, and adds it to the list. `roomLeft` returns the free bytes of the
+   * Creates an empty segment of at least `minBytes`, and adds it to the list. `spaceLeft` returns the free bytes of the
    * current segment. If possible, the new segment is zero-filled fast enough to be ready before the current one is
    * full. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
-  prepare(minBytes: number, roomLeft: () => number): Promise<Segment> {
-    return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, roomLeft));
+  prepare(minBytes: number, spaceLeft: () => number): Promise<Segment> {
+    return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, spaceLeft));
   }
 
   /** Like `prepare`, for a segment of this length. */
@@ -211,13 +211,13 @@ export class SegmentSet {
     return roundUpToWalBlock(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes), this.lengthMax), minBytes));
   }
 
-  async #prepare(length: number, minBytes: number, roomLeft: () => number): Promise<Segment> {
+  async #prepare(length: number, minBytes: number, spaceLeft: () => number): Promise<Segment> {
     const id = Math.max(0, ...this.#used.map((s) => s.id), ...this.#spares.map((s) => s.id)) + 1;
     const fit = this.#spares.findIndex((spare) => spare.length >= minBytes && spare.length >= length / 2);
     const spare = fit < 0 ? undefined : this.#spares[fit];
     const record =
       spare === undefined
-        ? await this.#createWhatFits({ id, generation: 1, length }, minBytes, roomLeft)
+        ? await this.#createWhatFits({ id, generation: 1, length }, minBytes, spaceLeft)
         : await this.#reuse(spare, { id, generation: spare.generation + 1, length: spare.length });
     const { files, watch } = this.#options;
     const path = this.path(segmentFileName(record.id));
@@ -241,7 +241,7 @@ export class SegmentSet {
    * Creates a segment file. If the disk has no space for the regular length, the file is shorter, but at least
    * `minBytes` long.
    */
-  async #createWhatFits(record: SegmentRecord, minBytes: number, roomLeft: () => number): Promise<SegmentRecord> {
+  async #createWhatFits(record: SegmentRecord, minBytes: number, spaceLeft: () => number): Promise<SegmentRecord> {
     const { files, walDir, sizes, watch } = this.#options;
     const least = roundUpToWalBlock(Math.max(minBytes, Math.min(LEAST_BYTES, sizes.firstBytes)));
     const freeBytes = await watch
@@ -251,21 +251,21 @@ export class SegmentSet {
     // Leave some space for the checkpoint store, which must list the segment.
     while (length > least && length + length / 8 > freeBytes) length = Math.max(least, roundUpToWalBlock(length / 2));
     try {
-      return await this.#create({ ...record, length }, roomLeft);
+      return await this.#create({ ...record, length }, spaceLeft);
     } catch (error) {
       // The disk may have a quota, which `freeBytes` does not reflect. Retry with the shortest length.
       if (!isDiskFull(error) || length === least) throw error;
-      return this.#create({ ...record, length: least }, roomLeft);
+      return this.#create({ ...record, length: least }, spaceLeft);
     }
   }
 
-  async #create(record: SegmentRecord, roomLeft: () => number): Promise<SegmentRecord> {
+  async #create(record: SegmentRecord, spaceLeft: () => number): Promise<SegmentRecord> {
     const { files, walDir, watch } = this.#options;
     const path = this.path(segmentFileName(record.id));
     try {
       const handle = await watch.during("creating a segment", files.open(path, { create: true }));
       try {
-        await writeZeros({ handle, length: record.length, roomLeft, watch });
+        await writeZeros({ handle, length: record.length, spaceLeft, watch });
       } finally {
         await handle.close();
       }
@@ -380,7 +380,7 @@ interface ZeroFill {
   /** Length of the file. */
   readonly length: number;
   /** Bytes of the current segment that are still free. */
-  readonly roomLeft: () => number;
+  readonly spaceLeft: () => number;
   readonly watch: IoDeadlineWatchdog;
 }
 
@@ -392,33 +392,33 @@ interface ZeroFill {
  * rate: zeros are written at least twice as fast as the current segment fills up. Otherwise appends would stall until
  * the next segment is ready.
  */
-async function writeZeros({ handle, length, roomLeft, watch }: ZeroFill): Promise<void> {
-  let room = roomLeft();
+async function writeZeros({ handle, length, spaceLeft, watch }: ZeroFill): Promise<void> {
+  let space = spaceLeft();
   let step = ZERO_STEP_BYTES_MIN;
   for (let from = 0; from < length; ) {
     const to = Math.min(length, from + step);
     const writeMs = await watch.time("zero-writing a segment", writeStep(handle, from, to));
     const syncMs = await watch.time("syncing a segment", handle.sync());
     const safeBytes = ZERO_PIECE_BYTES * Math.floor(watch.safeBytes(to - from, writeMs + syncMs) / ZERO_PIECE_BYTES);
-    const left = roomLeft();
-    step = zeroFillStepBytes({ zerosLeft: length - to, roomLeft: left, filled: room - left });
+    const left = spaceLeft();
+    step = zeroFillStepBytes({ zerosLeft: length - to, spaceLeft: left, filled: space - left });
     step = Math.min(step, Math.max(ZERO_STEP_BYTES_MIN, safeBytes));
-    room = left;
+    space = left;
     from = to;
   }
 }
 
 /**
  * Returns how many zero bytes to write to the new segment in the next step of `writeZeros`. `zerosLeft` is what remains
- * to be zeroed, and `roomLeft` is the free space in the current segment. `filled` is the number of bytes that the log
+ * to be zeroed, and `spaceLeft` is the free space in the current segment. `filled` is the number of bytes that the log
  * wrote to the current segment during the previous step.
  */
 export function zeroFillStepBytes(now: {
   readonly zerosLeft: number;
-  readonly roomLeft: number;
+  readonly spaceLeft: number;
   readonly filled: number;
 }): number {
-  const stepsLeft = now.roomLeft / Math.max(1, now.filled);
+  const stepsLeft = now.spaceLeft / Math.max(1, now.filled);
   const bytes = Math.min(ZERO_STEP_BYTES_MAX, (ZERO_SPEED_FACTOR * now.zerosLeft) / Math.max(1, stepsLeft));
   return Math.max(ZERO_STEP_BYTES_MIN, Math.ceil(bytes / ZERO_PIECE_BYTES) * ZERO_PIECE_BYTES);
 }

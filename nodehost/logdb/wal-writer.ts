@@ -211,8 +211,8 @@ export class WalWriter {
     // `prepare` zero-fills the new segment at a pace that depends on the space left in the current one. Report 0 free
     // bytes while an append waits for the new segment, or after the disk had no space for it, when proposals may be
     // waiting for it. The new segment is then zero-filled at full speed.
-    const roomLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
-    this.#spare = this.#segments.prepare(0, roomLeft).then(
+    const spaceLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
+    this.#spare = this.#segments.prepare(0, spaceLeft).then(
       (segment) => {
         this.#noNext = false;
         return segment;

@@ -150,7 +150,7 @@ test("an object exists from its first change until a command removes it", async 
   assert.deepEqual(objects.keys(Job), ["a", "b"]);
   assert.deepEqual(await job.finish(), { key: "a", caller: undefined });
   assert.deepEqual(objects.keys(Job), ["b"]);
-  assert.equal(await job.note("again"), 1, "it begins anew");
+  assert.equal(await job.note("again"), 1, "it begins again");
 });
 
 test("commands that arrive together run one after the other", async () => {

@@ -51,7 +51,7 @@ test("reports how long a host has not answered, and why; a removed host is no lo
   state.open.add("b");
   assert.deepEqual(contacts.poll()[0], { hostId: "b", ...connected });
   state.open.delete("b");
-  assert.equal(contacts.poll()[0]?.failingMs, 0, "a new silence begins anew");
+  assert.equal(contacts.poll()[0]?.failingMs, 0, "a new silence starts from zero");
   learn([], ["b"]);
   assert.deepEqual(contacts.poll(), [{ hostId: "c", ...connected }]);
 });

@@ -75,7 +75,7 @@ const TUNABLE = {
   strictReconfig: true,
 };
 
-test("new timeouts apply at once: a longer one for elections, a shorter one for heartbeats", () => {
+test("new timeouts apply immediately: a longer one for elections, a shorter one for heartbeats", () => {
   const net = withLeader([1, 2, 3]);
   for (const id of [2, 3]) net.node(id).raft.reconfigure({ ...TUNABLE, electionTimeoutMs: 10 * T }, net.nowMs);
   net.crash(1);

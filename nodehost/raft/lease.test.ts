@@ -28,7 +28,7 @@ function leased(options: Partial<NetOptions> = {}): { net: Net; leader: TestNode
   return { net, leader };
 }
 
-/** Reads now. Returns true if the leader answers at once, without sending a message. */
+/** Reads now. Returns true if the leader answers immediately, without sending a message. */
 function readsAlone(net: Net, node: TestNode): boolean {
   net.run();
   const answered = node.readStates.length;
@@ -58,7 +58,7 @@ function votes(net: Net, from: number, to: number, transfer = false): boolean {
   return net.sent.slice(seen).some((m) => m.type === MessageType.VoteResp && m.from === to && m.granted);
 }
 
-test("a leader with a lease answers reads at once; without one, it starts a round", () => {
+test("a leader with a lease answers reads immediately; without one, it starts a round", () => {
   const { net, leader } = leased();
   assert.ok(readsAlone(net, leader));
   assert.equal(leader.readStates.at(-1)?.index, leader.raft.commit);
@@ -111,7 +111,7 @@ test("P06: a leader that stalled for two leases does not answer by its lease", (
   const { net, leader } = leased();
   net.propose(leader.id, "old");
   net.run();
-  // The process is stalled: it neither receives nor sends, but its clock goes on.
+  // The process is stalled: it neither receives nor sends, but its clock continues.
   net.isolate(leader.id);
   leader.alive = false;
   net.elapse(4 * T);

@@ -250,7 +250,7 @@ test("a removed leader transfers leadership: another voter leads without an elec
     net.change(1, "remove", 1);
     net.propose(1, "during");
     net.run();
-    assert.equal(net.node(1).dropped.at(-1)?.reason, "transferring", "the log stands still until it is applied");
+    assert.equal(net.node(1).dropped.at(-1)?.reason, "transferring", "the log does not grow until it is applied");
     for (const id of [2, 3]) {
       net.node(id).slowApply = false;
       net.apply(id);
@@ -265,7 +265,7 @@ test("a removed leader transfers leadership: another voter leads without an elec
   }
 });
 
-test("the remaining one of two members leads at once when the leader is removed", () => {
+test("the remaining one of two members leads immediately when the leader is removed", () => {
   const net = new Net({ voters: [1, 2] });
   net.elect(1);
   net.elapse(2 * HEARTBEAT);

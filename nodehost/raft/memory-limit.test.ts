@@ -28,7 +28,7 @@ function fill(net: Net, leader: TestNode, most = 100): number {
   return most;
 }
 
-/** Writes more than the limit, one command at a time, so that a leader that applies them at once stays below it. */
+/** Writes more than the limit, one command at a time, so that a leader that applies them immediately stays below it. */
 function write(net: Net): void {
   for (let i = 0; i < 15; i++) {
     net.propose(1, TEXT);
@@ -95,7 +95,7 @@ test("a voter with a slow machine reports its memory, which blocks the leader un
   slow.slowApply = false;
   net.apply(2);
   net.elapse(HEARTBEAT);
-  assert.ok(takes(net, leader), "the end of it is reported at once");
+  assert.ok(takes(net, leader), "the end of it is reported immediately");
   const reports = net.sent.filter((m) => m.type === MessageType.MemoryReport).length;
   net.elapse(5 * HEARTBEAT);
   assert.equal(net.sent.filter((m) => m.type === MessageType.MemoryReport).length, reports, "then it is silent");

@@ -192,7 +192,7 @@ test("4.3: with a server permanently lost, the others change the membership", ()
   assert.equal(net.node(1).raft.commit, net.node(1).raft.last);
 });
 
-test("3.10: leadership transfer: no new commands, the target catches up, then it campaigns at once", () => {
+test("3.10: leadership transfer: no new commands, the target catches up, then it campaigns immediately", () => {
   const net = led();
   net.isolate(2);
   net.propose(1, "a");

@@ -19,16 +19,16 @@ function idleNet(voters: readonly number[] = [1, 2, 3], extra: Partial<RaftConfi
 }
 
 /** A network in which every replica is quiesced. */
-function restingNet(voters: readonly number[] = [1, 2, 3], extra: Partial<RaftConfig> = {}): Net {
+function quiescedNet(voters: readonly number[] = [1, 2, 3], extra: Partial<RaftConfig> = {}): Net {
   const net = idleNet(voters, extra);
   net.elapse(AFTER + HEARTBEAT);
   assert.equal(net.node(1).raft.quiesce(net.nowMs, all), true);
   net.run();
-  assert.deepEqual(resting(net), voters);
+  assert.deepEqual(quiescedIds(net), voters);
   return net;
 }
 
-function resting(net: Net): number[] {
+function quiescedIds(net: Net): number[] {
   return [...net.nodes.values()].filter((node) => node.raft.quiesced).map((node) => node.id);
 }
 
@@ -88,7 +88,7 @@ test("a leader does not become quiescent while a member lags, is silent, or cann
     const { raft } = net.node(1);
     assert.equal(inspect(raft).quiesceDue, true, what);
     assert.equal(raft.quiesce(net.nowMs, watched), false, what);
-    assert.deepEqual(resting(net), [], what);
+    assert.deepEqual(quiescedIds(net), [], what);
   }
 });
 
@@ -143,7 +143,7 @@ test("a leader does not become quiescent during appends, changes, reads or a tra
     // Only the operation in progress may prevent quiescence, not a lack of idle time.
     leader.raft.quiesce(net.nowMs + AFTER, all);
     assert.equal(inspect(leader.raft).quiesceDue, false, what);
-    assert.deepEqual(resting(net), [], what);
+    assert.deepEqual(quiescedIds(net), [], what);
   }
 });
 
@@ -156,12 +156,12 @@ test("a shard becomes quiescent without its dead member, whose return wakes it",
     true,
   );
   net.run();
-  assert.deepEqual(resting(net), [1, 2]);
+  assert.deepEqual(quiescedIds(net), [1, 2]);
   assert.ok(!net.sent.some((m) => m.type === MessageType.Quiesce && m.to === 3));
   const { term } = net.node(1).raft;
   net.restart(3);
   net.elapse(3 * T);
-  assert.deepEqual(resting(net), []);
+  assert.deepEqual(quiescedIds(net), []);
   assert.equal(net.node(3).raft.commit, net.node(1).raft.commit);
   assert.ok(net.node(1).raft.role === "leader" || net.node(1).raft.term > term);
 });
@@ -177,12 +177,12 @@ test("every request wakes the shard, and is served normally", () => {
     ["owner of the leader", (net) => net.node(1).raft.wake(net.nowMs)],
   ];
   for (const [what, request] of requests) {
-    const net = restingNet();
+    const net = quiescedNet();
     net.elapse(20 * T, T);
     const { term, commit } = net.node(1).raft;
     request(net);
     net.run();
-    assert.deepEqual(resting(net), [], what);
+    assert.deepEqual(quiescedIds(net), [], what);
     net.elapse(10 * T, HEARTBEAT);
     assert.equal(net.leader()?.raft.term, what === "transfer" ? term + 1 : term, `${what}: no election`);
     if (what.startsWith("read"))
@@ -196,7 +196,7 @@ test("every request wakes the shard, and is served normally", () => {
 });
 
 test("a quiescent leader answers no read before a quorum has confirmed it", () => {
-  const net = restingNet();
+  const net = quiescedNet();
   net.elapse(10 * T, T);
   net.passes = () => false;
   net.read(1);
@@ -207,8 +207,8 @@ test("a quiescent leader answers no read before a quorum has confirmed it", () =
   assert.equal(net.node(1).readStates.length, 1);
 });
 
-test("after waking, a leader sends heartbeats at once and waits for replies; a member waits a whole timeout", () => {
-  const net = restingNet();
+test("on waking, a leader sends heartbeats immediately and waits for replies; a member waits a whole timeout", () => {
+  const net = quiescedNet();
   net.elapse(50 * T, T);
   net.passes = () => false;
   const sent = net.sent.length;
@@ -230,7 +230,7 @@ test("after waking, a leader sends heartbeats at once and waits for replies; a m
 });
 
 test("late replies without changes keep a leader quiescent; changes wake it", () => {
-  const net = restingNet();
+  const net = quiescedNet();
   const { raft } = net.node(1);
   const head = { shardId: SHARD, from: 2, to: 1, term: raft.term, lineage: 0 };
   const ack = { ...head, type: MessageType.ReplicateResp, rejected: false, hintIndex: 0, hintTerm: 0 } as const;
@@ -248,11 +248,11 @@ test("a member that missed the quiesce message wakes the leader by its campaign,
   net.passes = (m) => m.type !== MessageType.Quiesce || m.to !== 3;
   assert.equal(net.node(1).raft.quiesce(net.nowMs, all), true);
   net.run();
-  assert.deepEqual(resting(net), [1, 2]);
+  assert.deepEqual(quiescedIds(net), [1, 2]);
   // The engine reports contact with the leader's host.
   net.node(2).raft.heardAtRest(1, net.nowMs + 2 * T);
   net.elapse(2 * T + HEARTBEAT);
-  assert.deepEqual(resting(net), []);
+  assert.deepEqual(quiescedIds(net), []);
   assert.equal(net.node(1).raft.role, "leader");
   assert.equal(net.node(1).raft.term, term);
 });
@@ -291,16 +291,16 @@ test("a quiesce message with another term, sender or index is ignored", () => {
 });
 
 test("a repeated quiesce message changes nothing, a newer one wakes a member that cannot follow it", () => {
-  const net = restingNet();
+  const net = quiescedNet();
   net.deliver(quiesceOf(net));
   assert.equal(net.node(2).raft.quiesced, true);
   net.deliver(quiesceOf(net, { index: 6 }));
   assert.equal(net.node(2).raft.quiesced, false);
 });
 
-test("after the loss of the leader's host the preferred candidate campaigns at once, others after a timeout", () => {
+test("after the leader's host is lost the preferred candidate campaigns immediately, others after a timeout", () => {
   for (const preVote of [true, false]) {
-    const net = restingNet([1, 2, 3], { preVote });
+    const net = quiescedNet([1, 2, 3], { preVote });
     net.elapse(10 * T, T);
     const { term } = net.node(1).raft;
     net.crash(1);
@@ -311,11 +311,11 @@ test("after the loss of the leader's host the preferred candidate campaigns at o
     assert.equal(net.node(chosen).raft.role, "leader");
     assert.equal(net.node(chosen).raft.term, term + 1);
     assert.deepEqual(
-      resting(net).filter((id) => id !== 1),
+      quiescedIds(net).filter((id) => id !== 1),
       [],
     );
   }
-  const net = restingNet([1, 2, 3, 4, 5]);
+  const net = quiescedNet([1, 2, 3, 4, 5]);
   net.elapse(10 * T, T);
   net.crash(1);
   for (const id of [2, 3, 4, 5]) net.node(id).raft.leaderGone(net.nowMs);
@@ -329,9 +329,9 @@ test("after the loss of the leader's host the preferred candidate campaigns at o
 });
 
 test("a leader does not treat its own host as lost", () => {
-  const net = restingNet();
+  const net = quiescedNet();
   net.node(1).raft.leaderGone(net.nowMs);
-  assert.deepEqual(resting(net), [1, 2, 3]);
+  assert.deepEqual(quiescedIds(net), [1, 2, 3]);
 });
 
 test("stickiness of a quiescent member ends a timeout after the last contact with its leader's host", () => {
@@ -343,12 +343,12 @@ test("stickiness of a quiescent member ends a timeout after the last contact wit
     net.step(net.node(2));
     return net.sent.slice(before).filter((m) => m.type === MessageType.PreVoteResp);
   };
-  const sticky = restingNet();
+  const sticky = quiescedNet();
   sticky.elapse(10 * T, T);
   sticky.node(2).raft.heardAtRest(1, sticky.nowMs - T + 1);
   sticky.node(1).raft.heardAtRest(1, sticky.nowMs);
   assert.deepEqual(ask(sticky), [], "the leader lives");
-  const free = restingNet();
+  const free = quiescedNet();
   free.elapse(10 * T, T);
   free.node(2).raft.heardAtRest(1, free.nowMs - T);
   assert.deepEqual(
@@ -365,7 +365,7 @@ test("non-voting members become quiescent too, and a joining one does not wake t
   net.elapse(AFTER + HEARTBEAT);
   assert.equal(net.node(1).raft.quiesce(net.nowMs, all), true);
   net.run();
-  assert.deepEqual(resting(net), [1, 2, 3, 4]);
+  assert.deepEqual(quiescedIds(net), [1, 2, 3, 4]);
   net.node(4).raft.leaderGone(net.nowMs);
   assert.equal(net.node(4).raft.deadlineMs, Number.POSITIVE_INFINITY, "it waits for the next leader");
 });
@@ -381,9 +381,9 @@ test("a member that gets no message for the request that woke its leader wakes w
   // The leader answers the read from its lease, so no message wakes the followers.
   raft.readIndex({ replicaId: 1, incarnation: 1, sequence: 1 }, net.nowMs);
   net.run();
-  assert.deepEqual(resting(net), [2, 3]);
+  assert.deepEqual(quiescedIds(net), [2, 3]);
   const before = net.sent.length;
   net.elapse(HEARTBEAT);
   const beats = net.sent.slice(before).filter((m) => m.type === MessageType.Heartbeat);
-  assert.deepEqual([beats.map((m) => m.to), resting(net)], [[2, 3], []]);
+  assert.deepEqual([beats.map((m) => m.to), quiescedIds(net)], [[2, 3], []]);
 });

@@ -26,11 +26,11 @@ import type { MemberHostLiveness } from "./types.js";
 export function isQuiesceDue(s: RaftState): boolean {
   const { quiesceAfterMs } = s.config;
   if (s.role !== "leader" || s.quiesced || quiesceAfterMs === 0) return false;
-  return s.nowMs - s.activeMs >= quiesceAfterMs && isAtRest(s) && s.log.commit >= s.termStart;
+  return s.nowMs - s.activeMs >= quiesceAfterMs && isIdle(s) && s.log.commit >= s.termStart;
 }
 
 /** True if all entries are committed and durable, and nothing is in progress. */
-function isAtRest(s: RaftState): boolean {
+function isIdle(s: RaftState): boolean {
   const { log } = s;
   if (log.commit !== log.last || log.durable !== log.last || s.durableTerm !== s.term) return false;
   if (log.pendingConfigs.length > 0 || s.restoring !== undefined || s.removed !== undefined) return false;
@@ -45,19 +45,19 @@ function isAtRest(s: RaftState): boolean {
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!isQuiesceDue(s)) return false;
-  const resting = new Set<ReplicaId>();
+  const idleIds = new Set<ReplicaId>();
   const silentSinceMs = s.nowMs - s.config.electionTimeoutMs;
   for (const peer of s.peers.values()) {
     const talks = peer.lastContactMs >= silentSinceMs;
     const host = hostOf(peer.id);
-    if (host === "watching" && talks && isAtEnd(s, peer)) resting.add(peer.id);
+    if (host === "watching" && talks && isAtEnd(s, peer)) idleIds.add(peer.id);
     else if (host !== "silent" || talks) return false;
   }
   const scratch: number[] = [];
-  for (const id of s.voterIds) scratch.push(id === s.id || resting.has(id) ? 1 : 0);
+  for (const id of s.voterIds) scratch.push(id === s.id || idleIds.has(id) ? 1 : 0);
   if (quorumValue(scratch) === 0) return false;
   const { shardId, id: from, term, lineage } = s;
-  for (const to of resting) send(s, { type: MessageType.Quiesce, shardId, from, to, term, lineage, index: s.log.last });
+  for (const to of idleIds) send(s, { type: MessageType.Quiesce, shardId, from, to, term, lineage, index: s.log.last });
   s.quiesced = true;
   releaseMemory(s);
   return true;
@@ -79,7 +79,7 @@ function isAtEnd(s: RaftState, peer: Progress): boolean {
 export function handleQuiesce(s: RaftState, m: QuiesceMessage): void {
   if (!follow(s, m.from)) return;
   s.log.commitTo(Math.min(m.index, s.verified));
-  s.quiesced = m.index === s.log.last && s.verified >= m.index && isAtRest(s);
+  s.quiesced = m.index === s.log.last && s.verified >= m.index && isIdle(s);
   if (s.quiesced) releaseMemory(s);
 }
 

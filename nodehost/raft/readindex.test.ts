@@ -160,7 +160,7 @@ test("heartbeats repeat a lost round", () => {
   assert.equal(leader.readStates.length, 1);
 });
 
-test("a single voter answers at once", () => {
+test("a single voter answers immediately", () => {
   const net = new Net({ voters: [1] });
   const leader = net.elect(1);
   net.read(1);

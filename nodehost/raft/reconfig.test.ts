@@ -136,7 +136,7 @@ test("a new voter that joined without a vote is promoted by whichever replica le
   assert.deepEqual([...net.node(2).membership.voters.keys()], [1, 2, 3, 4]);
 });
 
-test("a new voter that the quorum does not need votes at once; one added as non-voting stays non-voting", () => {
+test("a new voter that the quorum does not need votes immediately; one added as non-voting stays non-voting", () => {
   const net = new Net({ voters: [1, 2, 3] });
   net.elect(1);
   net.elapse(2 * HEARTBEAT);

@@ -284,7 +284,7 @@ test("all proposals of a turn leave in one message per peer", () => {
   assert.ok(sent.every((m) => m.blocks.length === 20));
 });
 
-test("a new commit index is sent at once, without entries", () => {
+test("a new commit index is sent immediately, without entries", () => {
   const net = new Net(three);
   net.elect(1);
   net.propose(1, "a");

@@ -59,7 +59,7 @@ test("a window full of lost acknowledgements opens with the next heartbeat", () 
   assert.equal(types.filter((type) => type === Heartbeat).length, 1);
 });
 
-test("entries read from disk are sent at once", () => {
+test("entries read from disk are sent immediately", () => {
   const net = idleNet({ cacheBytesMax: 0 });
   const { raft, disk } = net.node(1);
   net.isolate(3);

@@ -202,7 +202,7 @@ test("the state of an on-disk machine counts as committed at a start: a single l
   assert.equal(net.restart(1).raft.commit, 3);
 });
 
-test("a failed stream is tried again after an election timeout, not at once", () => {
+test("a failed stream is tried again after an election timeout, not immediately", () => {
   const net = filled(10);
   const leader = net.node(1);
   net.snapshot(1);
@@ -226,7 +226,7 @@ test("a replica whose removal is in a snapshot reports it", () => {
   assert.equal(node.restores.length, 0);
 });
 
-test("after a failed stream no further snapshot is requested at once, even if the peer replicated meanwhile", () => {
+test("after a failed stream no new snapshot is requested immediately, even if the peer replicated meanwhile", () => {
   const net = filled(5);
   const leader = net.node(1);
   const progress = () => leader.raft.status().peers.find((p) => p.replicaId === 3);

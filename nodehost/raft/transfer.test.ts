@@ -16,7 +16,7 @@ function ends(node: TestNode): string[] {
   return node.transfers.map((t) => (t.outcome === "done" ? `done ${t.leaderId}@${t.term}` : (t.reason ?? "?")));
 }
 
-test("P18: an up-to-date target leads at once, within the lease, and no accepted proposal is lost", () => {
+test("P18: an up-to-date target leads immediately, within the lease, and no accepted proposal is lost", () => {
   for (const preVote of [true, false]) {
     const net = new Net({ ...three, config: { preVote } });
     const old = net.elect(1);
@@ -298,7 +298,7 @@ test("forwarded proposals are refused during a transfer, and after it: at most o
   leader.raft.transferLeadership(2, net.nowMs);
   net.propose(3, "meanwhile");
   net.run();
-  assert.equal(net.node(3).dropped.length, 1, "it may retry at once");
+  assert.equal(net.node(3).dropped.length, 1, "it may retry immediately");
 
   const held: Message[] = [];
   net.passes = (m) => {

@@ -335,7 +335,7 @@ test("a removed leader beside a witness continues until another voter has its wh
   net.propose(1, "refused");
   assert.equal(leader.dropped.at(-1)?.reason ?? "none", "none");
   net.run();
-  assert.equal(leader.dropped.at(-1)?.reason, "transferring", "the log stands still");
+  assert.equal(leader.dropped.at(-1)?.reason, "transferring", "the log does not grow");
   net.isolate();
   net.elapse(4 * HEARTBEAT);
   assert.ok(leader.membership.removed.has(1));

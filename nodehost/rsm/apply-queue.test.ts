@@ -62,7 +62,7 @@ for (const [what, damaged, message] of DAMAGES) {
     const queue = new ApplyQueue(crc32);
     for (const each of [...commands(1, 2), damaged, ...commands(6, 7)]) queue.push(each);
     const damageOf = () => queue.damage;
-    assert.equal(damageOf(), undefined, "nobody has looked yet");
+    assert.equal(damageOf(), undefined, "nobody has checked yet");
     assert.deepEqual(taken(queue), [1, 2]);
     assert.equal(damageOf()?.index, 3);
     assert.match(damageOf()?.message ?? "", message);

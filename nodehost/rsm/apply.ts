@@ -328,7 +328,7 @@ export class Applier {
         this.#updating = undefined;
         if (this.haltsFor(cause)) return;
         this.lacksRoom = isFull;
-        if (isFull) this.#options.noRoom?.();
+        if (isFull) this.#options.onDiskFull?.();
         const lost = isFull ? new MachineLost() : error;
         if (lost instanceof EntryFailure) throw this.#updateThrew(lost.index, lost.reason);
         if (!(lost instanceof MachineLost)) throw this.#updateThrew(index, lost);

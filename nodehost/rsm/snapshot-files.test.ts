@@ -185,7 +185,7 @@ test("an interrupted transfer resumes, but only with the same file of the same s
     };
     const half = Math.floor(at / 2);
     await assert.rejects(store.receive(replica, meta, broken(0, half), resumeAt), lost);
-    assert.equal(asked, -1, "nothing to go on with");
+    assert.equal(asked, -1, "nothing to continue with");
     await assert.rejects(store.receive(replica, meta, broken(half, at), resumeAt), lost);
     assert.equal(asked, half === 0 ? -1 : half);
     async function* rest(): AsyncGenerator<Uint8Array> {
@@ -204,7 +204,7 @@ test("an interrupted transfer resumes, but only with the same file of the same s
       store.receive(replica, meta, broken(0, to, error), () => {}),
       error ?? lost,
     );
-  const never = (): void => assert.fail("went on");
+  const never = (): void => assert.fail("resumed");
   // With another sender, another snapshot, or a sender that cannot resume, the transfer starts over and the partial
   // file is removed.
   for (const [other, canResume] of [

@@ -90,7 +90,7 @@ export interface RsmOptions {
    * Called when `update` of an on-disk state machine has found the disk full. The state machine gets no more entries,
    * so the replica must be restarted.
    */
-  readonly noRoom?: (() => void) | undefined;
+  readonly onDiskFull?: (() => void) | undefined;
   /** Compression of the snapshots that this replica writes. Default "none". */
   readonly snapshotCompression?: Compression;
   /**

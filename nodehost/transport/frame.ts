@@ -43,7 +43,7 @@ export const FrameKind = {
   SnapshotEnd: 8,
   SnapshotStatus: 9,
   Pulse: 10,
-  SnapshotGoOn: 11,
+  SnapshotResume: 11,
 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
 

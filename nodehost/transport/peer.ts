@@ -73,7 +73,7 @@ export class Peer implements ConnectionOwner {
    */
   send(message: WireMessage): boolean {
     const connection = this.#connection ?? this.#reconnect();
-    if (connection === undefined || !this.#hasRoom(connection)) {
+    if (connection === undefined || !this.#hasCapacity(connection)) {
       this.#core.counters.messagesDropped += 1;
       return false;
     }
@@ -94,7 +94,7 @@ export class Peer implements ConnectionOwner {
    */
   pulse(pulse: HostPulse): boolean {
     const connection = this.#connection ?? this.#reconnect();
-    if (connection?.open !== true || !this.#hasRoom(connection)) return false;
+    if (connection?.open !== true || !this.#hasCapacity(connection)) return false;
     this.#batch.addPulse(pulse);
     return true;
   }
@@ -104,7 +104,7 @@ export class Peer implements ConnectionOwner {
     return this.#connection?.open === true ? this.#connection.peer : undefined;
   }
 
-  #hasRoom(connection: Connection): boolean {
+  #hasCapacity(connection: Connection): boolean {
     const { limits } = this.#core;
     const waiting = this.#batch.byteLength;
     if (!connection.open) return waiting < limits.connectBufferBytesMax;
@@ -132,7 +132,7 @@ export class Peer implements ConnectionOwner {
   measure(): TimeMs | undefined {
     const connection = this.#connection;
     if (connection?.open !== true) return undefined;
-    if (this.#probedMs === 0 && this.#hasRoom(connection)) {
+    if (this.#probedMs === 0 && this.#hasCapacity(connection)) {
       const { env, durableSequence } = this.#core;
       this.#probedMs = env.now();
       if (this.#unackedSince === 0) this.#unackedSince = this.#probedMs;

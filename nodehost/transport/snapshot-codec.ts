@@ -2,9 +2,9 @@
  * Frames of the snapshot lane, after the handshake:
  *
  *   SnapshotHeader  u64 shardId, u64 from, u64 to, u64 term, u64 lineage, snapshot record      (sender, first)
- *   SnapshotChunk   u64 offset, bytes; contiguous from 0, or from the offset in SnapshotGoOn   (sender)
+ *   SnapshotChunk   u64 offset, bytes; contiguous from 0, or from the offset in SnapshotResume   (sender)
  *   SnapshotEnd     u64 total bytes, u32 crc of the chunks' bytes                              (sender, last)
- *   SnapshotGoOn    u64 offset of the first chunk; since wire version 2, for snapshots with a known size
+ *   SnapshotResume  u64 offset of the first chunk; since wire version 2, for snapshots with a known size
  *                                                                                              (receiver, first)
  *   Ack             nothing: still storing                                                     (receiver)
  *   SnapshotStatus  u8 stored; when 0: text code, text detail                                  (receiver, last)
@@ -78,7 +78,7 @@ export function decodeSnapshotEnd(frame: Uint8Array): { readonly totalBytes: num
 /** Encodes the frame with which the receiver tells the sender the byte offset of the first chunk to send. */
 export function encodeSnapshotResumeOffset(offset: number, crc: Crc32): Uint8Array {
   const w = new ByteWriter(32);
-  const start = beginFrame(w, FrameKind.SnapshotGoOn);
+  const start = beginFrame(w, FrameKind.SnapshotResume);
   w.u64(offset);
   sealFrame(w, { start, end: w.length }, 0, crc);
   return w.finish();

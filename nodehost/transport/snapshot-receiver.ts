@@ -53,7 +53,7 @@ export class SnapshotReceiver {
    * True while the sender waits to be told the offset at which to begin. That offset is above 0 if an interrupted
    * transfer is resumed.
    */
-  #owesGoOn = false;
+  #owesResumeOffset = false;
   #crcOfAll = 0;
   #timer: TimerHandle | undefined;
 
@@ -95,7 +95,7 @@ export class SnapshotReceiver {
     this.#state = "chunks";
     this.#timer?.cancel();
     this.#options.link.pause();
-    this.#owesGoOn = header.snapshot.sizeBytes > 0;
+    this.#owesResumeOffset = header.snapshot.sizeBytes > 0;
     this.#store(header).then(
       () => this.#settled(undefined),
       (error: unknown) => this.#settled(toOpError(error)),
@@ -108,9 +108,9 @@ export class SnapshotReceiver {
    */
   async #store(header: SnapshotHeader): Promise<void> {
     const chunks: SnapshotChunks = { [Symbol.asyncIterator]: () => this.#inbox[Symbol.asyncIterator]() };
-    if (this.#owesGoOn) {
+    if (this.#owesResumeOffset) {
       chunks.goOnAt = (offset) => {
-        if (this.#owesGoOn) this.#receivedBytes = offset;
+        if (this.#owesResumeOffset) this.#receivedBytes = offset;
       };
     }
     await this.#options.store(header, chunks);
@@ -119,8 +119,8 @@ export class SnapshotReceiver {
   #wanted(): void {
     if (this.#state !== "chunks") return;
     const { env, link } = this.#options;
-    if (this.#owesGoOn) link.write(encodeSnapshotResumeOffset(this.#receivedBytes, env.crc32));
-    this.#owesGoOn = false;
+    if (this.#owesResumeOffset) link.write(encodeSnapshotResumeOffset(this.#receivedBytes, env.crc32));
+    this.#owesResumeOffset = false;
     link.resume();
     this.#watch();
   }

@@ -57,7 +57,7 @@ export class SnapshotSender {
       const error = decodeSnapshotStatus(frame);
       if (error !== undefined) this.fail(error);
       else this.#succeed();
-    } else if (kind === FrameKind.SnapshotGoOn) {
+    } else if (kind === FrameKind.SnapshotResume) {
       this.#resumeAt(decodeSnapshotResumeOffset(frame));
     } else if (this.#timer !== undefined) {
       this.#watch();

@@ -240,7 +240,7 @@ test("the round trip is measured without the delay of other acknowledgements", a
     c.send(a, b.hostId, numberedMessage(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     assert.equal(a.transport.roundTripMs?.(b.hostId), undefined, "the first call begins");
-    // No timer fires while the clock stands still, so a delayed acknowledgement would never arrive.
+    // No timer fires while the clock is frozen, so a delayed acknowledgement would never arrive.
     await eventually("a round trip", () => a.transport.roundTripMs?.(b.hostId) !== undefined);
     assert.equal(a.transport.roundTripMs?.(b.hostId), 0);
   });

@@ -45,16 +45,16 @@ export class TlsAcceptor {
     const live = { abandon: () => socket.destroy() };
     core.track(live);
     const deadline = core.env.timers.after(core.limits.connectTimeoutMs, live.abandon);
-    const look = (): void => {
+    const peek = (): void => {
       const first: Buffer | null = socket.read(1);
       if (first === null) return;
       deadline.cancel();
-      socket.off("readable", look);
+      socket.off("readable", peek);
       socket.unshift(first);
       if (first[0] === TLS_HANDSHAKE) this.#server.emit("connection", socket);
       else this.#enter(socket, new OpError("DL_ERR_TLS", ONLY_THIS_HOST_USES_TLS_MESSAGE));
     };
-    socket.on("readable", look);
+    socket.on("readable", peek);
     socket.on("error", () => {});
     socket.on("close", () => {
       deadline.cancel();

@@ -10,7 +10,7 @@ import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../apps
 import { type HostListeners, type NodeHost, noOpSession, workerMachine } from "../index.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url);
-const PATIENCE = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 
 async function openHost(
   t: TestContext,
@@ -25,8 +25,8 @@ function membersOf(host: NodeHost): Map<number, string> {
 }
 
 async function write(host: NodeHost, shardId: number, text: string): Promise<void> {
-  await host.waitReady(shardId, PATIENCE);
-  await host.syncPropose(noOpSession(shardId), new TextEncoder().encode(text), PATIENCE);
+  await host.waitReady(shardId, LONG_TIMEOUT);
+  await host.syncPropose(noOpSession(shardId), new TextEncoder().encode(text), LONG_TIMEOUT);
 }
 
 /** True if an entry is committed but not applied, so the machine is working on it. Otherwise undefined. */
@@ -49,17 +49,17 @@ test("other shards continue while a machine computes, also in other threads", as
   }
   const gate = new Int32Array(new SharedArrayBuffer(4));
   await host.staleRead(2, gate);
-  const slow = host.propose(noOpSession(2), new TextEncoder().encode("wait"), PATIENCE);
+  const slow = host.propose(noOpSession(2), new TextEncoder().encode("wait"), LONG_TIMEOUT);
   for (let i = 0; i < 20; i++) {
     await hosts.put(0, "a", `${i}`);
     await write(host, 3, `${i}`);
   }
   assert.equal(await hosts.get(0, "a"), "19");
-  assert.match(`${await host.syncRead(3, "all", PATIENCE)}`, / 19$/);
+  assert.match(`${await host.syncRead(3, "all", LONG_TIMEOUT)}`, / 19$/);
   assert.equal(slow.settled, false);
   open(gate);
   assert.equal((await slow.completed).code, "completed");
-  assert.equal(await host.syncRead(2, "all", PATIENCE), "a wait");
+  assert.equal(await host.syncRead(2, "all", LONG_TIMEOUT), "a wait");
 });
 
 test("a machine that ends its thread is fenced; its neighbour recovers from snapshot and log", async (t) => {
@@ -75,18 +75,18 @@ test("a machine that ends its thread is fenced; its neighbour recovers from snap
   await write(host, 3, "b");
   const gate = new Int32Array(new SharedArrayBuffer(4));
   await host.staleRead(2, gate);
-  const last = host.propose(noOpSession(2), new TextEncoder().encode("wait-exit"), PATIENCE);
+  const last = host.propose(noOpSession(2), new TextEncoder().encode("wait-exit"), LONG_TIMEOUT);
   await eventually("the thread is held up", () => isApplying(host, 2));
-  const waiting = host.propose(noOpSession(3), new TextEncoder().encode("c"), PATIENCE);
+  const waiting = host.propose(noOpSession(3), new TextEncoder().encode("c"), LONG_TIMEOUT);
   await eventually("the neighbour's update waits behind it", () => isApplying(host, 3));
   open(gate);
   assert.equal((await last.completed).error?.code, "DL_ERR_REPLICA_FENCED");
   assert.match(host.getShardInfo(2).fault, /the machine's thread ended with code 3/);
   assert.equal((await waiting.completed).error?.outcome, "unknown");
-  const state = await eventually("the neighbour is back", async () => host.syncRead(3, "all", PATIENCE));
+  const state = await eventually("the neighbour is back", async () => host.syncRead(3, "all", LONG_TIMEOUT));
   assert.equal(state, "a b c", "what was committed is applied");
   await write(host, 3, "d");
-  assert.equal(await host.syncRead(3, "all", PATIENCE), "a b c d");
+  assert.equal(await host.syncRead(3, "all", LONG_TIMEOUT), "a b c d");
   assert.deepEqual(faulted, [2]);
   await hosts.put(0, "a", "1");
 });
@@ -96,14 +96,14 @@ test("an on-disk machine in a thread has its state after a restart of the host",
   const create = workerMachine(MODULE, { kind: "onDisk", exportName: "createKvDisk" });
   const config = { shardId: 2, replicaId: 1 };
   await host.startOnDiskReplica(membersOf(host), false, create, config);
-  await host.waitReady(2, PATIENCE);
+  await host.waitReady(2, LONG_TIMEOUT);
   const put = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("1") });
-  await host.syncPropose(noOpSession(2), put, PATIENCE);
+  await host.syncPropose(noOpSession(2), put, LONG_TIMEOUT);
   await host.close();
   const again = await hosts.openHost(0);
   await again.startOnDiskReplica(new Map(), false, create, config);
-  await again.waitReady(2, PATIENCE);
-  const answer = await again.syncRead(2, encodeKvQuery({ op: "get", key: kvBytes("a") }), PATIENCE);
+  await again.waitReady(2, LONG_TIMEOUT);
+  const answer = await again.syncRead(2, encodeKvQuery({ op: "get", key: kvBytes("a") }), LONG_TIMEOUT);
   assert.ok(answer instanceof Uint8Array);
   assert.deepEqual(decodeKvAnswer(answer).bytes, new Uint8Array(kvBytes("1")));
 });

@@ -31,11 +31,11 @@ const timeoutMs = 600_000;
 
 /** Answers reads with ANSWER_BYTES; reads with a query get 1 MiB. */
 async function start(t: TestContext, idleMax?: number) {
-  const looks: (() => void)[] = [];
+  const polls: (() => void)[] = [];
   const warnings: object[] = [];
   const { timers, logger } = createRealEnv();
   const every: Timers["every"] = (_intervalMs, call) => {
-    looks.push(call);
+    polls.push(call);
     return { cancel() {} };
   };
   const env = { timers: { ...timers, every }, logger: { ...logger, warn: (fields: object) => warnings.push(fields) } };
@@ -73,8 +73,8 @@ async function start(t: TestContext, idleMax?: number) {
   return {
     address: `http://127.0.0.1:${port}`,
     open,
-    look: () => {
-      for (const call of looks) call();
+    poll: () => {
+      for (const call of polls) call();
     },
     proposed,
     warnings,
@@ -117,7 +117,7 @@ function openBadly(t: TestContext, address: string): ClientHttp2Session {
 const READ = Buffer.from(read.requestSerialize({ shardId: 1 }));
 
 test("a client that does not read is refused, others are served, and it is finally disconnected", async (t) => {
-  const { address, open, look, warnings } = await start(t);
+  const { address, open, poll, warnings } = await start(t);
   const session = openBadly(t, address);
   const streams = Array.from({ length: 6 }, () => send(session, read.path, READ));
   const statuses = await Promise.all(streams.map(statusOfRefusal));
@@ -127,10 +127,10 @@ test("a client that does not read is refused, others are served, and it is final
     const { data } = await callUnary(other, read, {}, { timeoutMs });
     assert.equal(data.length, ANSWER_BYTES);
   }
-  look();
+  poll();
   assert.equal(session.closed, false);
-  look();
-  look();
+  poll();
+  poll();
   await once(session, "close");
   assert.equal(warnings.length, 1);
   // All memory is free again.
@@ -139,12 +139,12 @@ test("a client that does not read is refused, others are served, and it is final
 });
 
 test("a slow client that reads is served completely", async (t) => {
-  const { address, look, warnings } = await start(t);
+  const { address, poll, warnings } = await start(t);
   const session = openBadly(t, address);
   const stream = send(session, read.path, READ);
   let taken = 0;
   for (let part = 0; part < 4; part++) {
-    look();
+    poll();
     const enough = taken + 128 * KIB;
     while (taken < enough) {
       const chunk: Buffer | null = stream.read();
@@ -158,14 +158,14 @@ test("a slow client that reads is served completely", async (t) => {
 });
 
 test("a client that waits for a large request does not count as one that does not read", async (t) => {
-  const { address, look, warnings, proposed } = await start(t);
+  const { address, poll, warnings, proposed } = await start(t);
   const session = openBadly(t, address);
   const message = Buffer.from(propose.requestSerialize({ command: Buffer.alloc(ANSWER_BYTES) }));
   const stream = send(session, propose.path, message, { isWhole: false });
   await once(stream, "drain");
   // The next call is answered only after the server has read everything before it.
   await once(send(session, read.path, Buffer.from("x")), "response");
-  for (let i = 0; i < 3; i++) look();
+  for (let i = 0; i < 3; i++) poll();
   stream.end(message.subarray(-1));
   await once(stream, "response");
   assert.deepEqual([proposed, warnings], [[ANSWER_BYTES], []]);

@@ -177,7 +177,7 @@ export class Reassembler {
     this.#partials.delete(key);
     this.#partials.set(key, partial);
     if (partial.received.size === parts) return this.#finish(key, partial);
-    this.#makeRoom();
+    this.#freeCapacity();
     return undefined;
   }
 
@@ -216,7 +216,7 @@ export class Reassembler {
     return payload;
   }
 
-  #makeRoom(): void {
+  #freeCapacity(): void {
     for (const key of this.#partials.keys()) {
       const fits =
         this.#partials.size <= this.#limits.partialMessagesMax && this.#heldBytes <= this.#limits.partialBytesMax;

@@ -21,7 +21,7 @@ import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus, BusStatus } from "./port.js";
 import { parseServer, serverText } from "./server-address.js";
 
-const PATIENCE = { timeoutMs: 20_000 };
+const LONG_TIMEOUT = { timeoutMs: 20_000 };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
 
 function until(bus: Bus, wanted: (status: BusStatus) => boolean): Promise<void> {
@@ -88,18 +88,18 @@ describe("NATS bus", () => {
     withWorld({}, async ({ broker, relay, bus }) => {
       const { said, logger } = notes();
       relay.lead(undefined);
-      const patient = bus({ env: createRealEnv({ logger }) });
+      const waiter = bus({ env: createRealEnv({ logger }) });
       await relay.until(() => relay.accepted >= 5);
       assert.deepEqual(said, ["warn the message bus is unreachable; retrying"]);
       relay.lead(broker.port);
-      await patient.ready(PATIENCE);
+      await waiter.ready(LONG_TIMEOUT);
       assert.deepEqual(said.slice(1), ["info connected to the message bus"]);
       relay.lead(undefined);
       relay.cut();
       const accepted = relay.accepted;
       await relay.until(() => relay.accepted >= accepted + 3);
       relay.lead(broker.port);
-      await until(patient, (now) => now.connects === 2);
+      await until(waiter, (now) => now.connects === 2);
       assert.deepEqual(said.slice(2), [
         "warn the message bus is unreachable; retrying",
         "info connected to the message bus",
@@ -109,7 +109,7 @@ describe("NATS bus", () => {
   it("abandons a frozen broker, reconnects, and leaves no connection", () =>
     withWorld({}, async ({ relay, bus }) => {
       const one = bus({ pingIntervalMs: 100, connectTimeoutMs: 50 });
-      await one.ready(PATIENCE);
+      await one.ready(LONG_TIMEOUT);
       relay.freeze();
       // Exceeds the kernel's buffers, so that bytes wait in this process. Then the client does not close by itself.
       for (let at = 0; at < 40; at++) one.publish("x", new Uint8Array(500_000));
@@ -127,10 +127,10 @@ describe("NATS bus", () => {
   it("closes although the broker reads no bytes", () =>
     withWorld({}, async ({ relay, bus }) => {
       const one = bus();
-      await one.ready(PATIENCE);
+      await one.ready(LONG_TIMEOUT);
       relay.freeze();
       for (let at = 0; at < 40; at++) one.publish("x", new Uint8Array(500_000));
-      const pending = assert.rejects(one.request("x", new Uint8Array(1), PATIENCE), code("DL_ERR_CLOSED"));
+      const pending = assert.rejects(one.request("x", new Uint8Array(1), LONG_TIMEOUT), code("DL_ERR_CLOSED"));
       await Promise.all([one.close(), pending]);
       relay.thaw();
       await relay.until(() => relay.open === 0);
@@ -148,7 +148,7 @@ describe("NATS bus", () => {
   it("bytes that wait for a broker that does not read are bounded", () =>
     withWorld({}, async ({ relay, bus }) => {
       const one = bus({ pingIntervalMs: 60_000 });
-      await one.ready(PATIENCE);
+      await one.ready(LONG_TIMEOUT);
       relay.freeze();
       const chunk = new Uint8Array(800_000);
       const most = Math.ceil((LIMITS.sendBufferBytesMax + 32 * 1024 * 1024) / chunk.length);
@@ -163,12 +163,12 @@ describe("NATS bus", () => {
   it("P56: disconnected as a slow consumer, it reconnects, and the gap is counted", () =>
     withWorld({ maxPending: 2_000_000 }, async ({ broker, relay, bus }) => {
       const slow = bus();
-      await slow.ready(PATIENCE);
+      await slow.ready(LONG_TIMEOUT);
       let heard = 0;
       slow.subscribe("flood", () => {
         heard += 1;
       });
-      await slow.request("nobody", new Uint8Array(), PATIENCE).catch(() => {});
+      await slow.request("nobody", new Uint8Array(), LONG_TIMEOUT).catch(() => {});
       relay.freeze();
       const sender = await RawClient.open(broker.port);
       const payload = "x".repeat(500_000);
@@ -181,12 +181,12 @@ describe("NATS bus", () => {
       await until(slow, (now) => now.connects === 2 && now.connected);
       assert.ok(slow.status().lost >= 1);
       assert.equal(
-        await slow.request("nobody", new Uint8Array(), PATIENCE).catch((error) => error.code),
+        await slow.request("nobody", new Uint8Array(), LONG_TIMEOUT).catch((error) => error.code),
         "DL_ERR_UNREACHABLE",
       );
       const before = heard;
       const back = new Promise<void>((resolve) => slow.subscribe("flood", () => resolve()));
-      await slow.request("nobody", new Uint8Array(), PATIENCE).catch(() => {});
+      await slow.request("nobody", new Uint8Array(), LONG_TIMEOUT).catch(() => {});
       sender.send("PUB flood 1\r\n\x01\r\n");
       await back;
       assert.equal(heard, before + 1);
@@ -197,7 +197,7 @@ describe("NATS bus", () => {
     withWorld({}, async ({ broker, bus }) => {
       const { said, logger } = notes();
       const one = bus({ env: createRealEnv({ logger }) });
-      await one.ready(PATIENCE);
+      await one.ready(LONG_TIMEOUT);
       const got: Uint8Array[] = [];
       const done = new Promise<void>((resolve) =>
         one.subscribe("x", (message) => {
@@ -205,7 +205,7 @@ describe("NATS bus", () => {
           resolve();
         }),
       );
-      await one.request("nobody", new Uint8Array(), PATIENCE).catch(() => {});
+      await one.request("nobody", new Uint8Array(), LONG_TIMEOUT).catch(() => {});
       const raw = await RawClient.open(broker.port);
       raw.send("PUB x 5\r\nhello\r\nPUB x 0\r\n\r\nPUB x 3\r\n\x02ab\r\nPUB x bad..reply 2\r\n\x01z\r\n");
       await done;
@@ -224,13 +224,13 @@ describe("NATS bus", () => {
       assert.equal(said.length, 1);
       assert.match(said[0] ?? "", /^warn the message bus refuses the credentials; retrying\. Set natsUser/);
       await wrong.close();
-      await bus({ user: "u", pass: "p@ss" }).ready(PATIENCE);
-      await bus({ servers: `nats://u:p%40ss@127.0.0.1:${relay.port}` }).ready(PATIENCE);
+      await bus({ user: "u", pass: "p@ss" }).ready(LONG_TIMEOUT);
+      await bus({ servers: `nats://u:p%40ss@127.0.0.1:${relay.port}` }).ready(LONG_TIMEOUT);
     }));
 
   it("authenticates with a token", () =>
     withWorld({ token: "t" }, async ({ bus }) => {
-      await bus({ token: "t" }).ready(PATIENCE);
+      await bus({ token: "t" }).ready(LONG_TIMEOUT);
     }));
 
   it("tries the servers in turn", () =>
@@ -238,7 +238,7 @@ describe("NATS bus", () => {
       const dead = await TcpRelay.start();
       const servers = [`nats://127.0.0.1:${dead.port}`, `nats://127.0.0.1:${relay.port}`];
       const [one, two] = [bus({ servers }), bus({ servers: servers.toReversed().join(", ") })];
-      await Promise.all([one.ready(PATIENCE), two.ready(PATIENCE)]);
+      await Promise.all([one.ready(LONG_TIMEOUT), two.ready(LONG_TIMEOUT)]);
       await dead.close();
     }));
 
@@ -250,7 +250,7 @@ describe("NATS bus", () => {
       const before = getServers();
       setServers([`127.0.0.1:${silent.address().port}`]);
       try {
-        await bus({ servers: `nats://localhost:${relay.port}` }).ready(PATIENCE);
+        await bus({ servers: `nats://localhost:${relay.port}` }).ready(LONG_TIMEOUT);
       } finally {
         setServers(before);
         silent.close();
@@ -270,11 +270,11 @@ describe("NATS bus", () => {
     const master = createNatsBus({ ...options, user: "master", pass: "m" });
     const bus = createNatsBus({ ...options, user: "host1", pass: "h", inboxPrefix: "_INBOX.host1" });
     try {
-      await Promise.all([master.ready(PATIENCE), bus.ready(PATIENCE)]);
+      await Promise.all([master.ready(LONG_TIMEOUT), bus.ready(LONG_TIMEOUT)]);
       master.subscribe("ask", (message) => message.respond?.(message.payload));
       // The server answers in order, so the subscription is active after this.
-      await master.request("ask", new Uint8Array(), PATIENCE);
-      assert.deepEqual(await bus.request("ask", Uint8Array.of(7), PATIENCE), Uint8Array.of(7));
+      await master.request("ask", new Uint8Array(), LONG_TIMEOUT);
+      assert.deepEqual(await bus.request("ask", Uint8Array.of(7), LONG_TIMEOUT), Uint8Array.of(7));
     } finally {
       await Promise.all([master.close(), bus.close()]);
       await server.stop();
@@ -294,8 +294,8 @@ describe("NATS bus", () => {
     const bus = createNatsBus({ servers: `master:m@127.0.0.1:${server.port}`, env: createRealEnv() });
     t.after(() => bus.close().finally(() => server.stop()));
     bus.subscribe("ask", (message) => message.respond?.(message.payload));
-    await bus.ready(PATIENCE);
-    await bus.request("ask", new Uint8Array(), PATIENCE);
+    await bus.ready(LONG_TIMEOUT);
+    await bus.request("ask", new Uint8Array(), LONG_TIMEOUT);
 
     await allow("other");
     process.kill(server.pid, "SIGHUP");
@@ -304,7 +304,7 @@ describe("NATS bus", () => {
     await allow("ask");
     process.kill(server.pid, "SIGHUP");
     await until(bus, ({ connected }) => connected);
-    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), PATIENCE), Uint8Array.of(7));
+    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), LONG_TIMEOUT), Uint8Array.of(7));
     assert.equal(bus.status().connects, 1);
   });
 
@@ -321,7 +321,7 @@ describe("NATS bus", () => {
     await until(bus, ({ lostSubscription }) => lostSubscription !== undefined);
     first.close();
     await until(bus, ({ connected }) => connected);
-    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), PATIENCE), Uint8Array.of(7));
+    assert.deepEqual(await bus.request("ask", Uint8Array.of(7), LONG_TIMEOUT), Uint8Array.of(7));
   });
 
   it("warns if one address stands for a cluster, because it cannot move", {
@@ -334,7 +334,7 @@ describe("NATS bus", () => {
     const warningsWith = async (...ports: number[]): Promise<string[]> => {
       const { said, logger } = notes();
       const bus = createNatsBus({ servers: ports.map((port) => `127.0.0.1:${port}`), env: createRealEnv({ logger }) });
-      await bus.ready(PATIENCE).finally(() => bus.close());
+      await bus.ready(LONG_TIMEOUT).finally(() => bus.close());
       return said.filter((line) => line.startsWith("warn"));
     };
     assert.match((await warningsWith(member.port)).join(), /list each server in the setting nats$/);
@@ -346,9 +346,9 @@ describe("NATS bus", () => {
     withWorld({ maxPayload: 1000 }, async ({ bus }) => {
       const one = bus();
       one.subscribe("echo", (message) => message.respond?.(message.payload));
-      await one.ready(PATIENCE);
+      await one.ready(LONG_TIMEOUT);
       const payload = new Uint8Array(100_000).map((_, at) => at & 0xff);
-      assert.equal(Buffer.compare(await one.request("echo", payload, PATIENCE), payload), 0);
+      assert.equal(Buffer.compare(await one.request("echo", payload, LONG_TIMEOUT), payload), 0);
     }));
 
   it("addresses: invalid ones are rejected immediately, without showing a password", () => {

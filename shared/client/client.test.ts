@@ -232,8 +232,8 @@ test("ShardClient gives up at its deadline with the last error, and immediately 
   await assert.rejects(client.propose(SHARD, kvPut("a", "1"), { timeoutMs: 200 }), code("DL_ERR_SYSTEM_BUSY"));
   assert.ok(busy.calls.length > 1);
   const removed = await fakeHost(t, refusal("DL_ERR_REPLICA_REMOVED"));
-  const patient = shardClient(t, [removed.address]);
-  await assert.rejects(patient.read(SHARD, kvBytes("q"), { timeoutMs: 700 }), code("DL_ERR_REPLICA_REMOVED"));
+  const retrying = shardClient(t, [removed.address]);
+  await assert.rejects(retrying.read(SHARD, kvBytes("q"), { timeoutMs: 700 }), code("DL_ERR_REPLICA_REMOVED"));
   assert.ok(removed.calls.length > 1 && removed.calls.length <= 7, "rounds after 20, 60, 140, 300, 620 ms, no more");
   const final = await fakeHost(t, refusal("DL_ERR_PAYLOAD_TOO_BIG"));
   const other = shardClient(t, [final.address]);

@@ -22,7 +22,7 @@ import { HostClient, ShardClient } from "./index.js";
 import { KeyspaceClient } from "./objects/connect.js";
 import { SlotMap } from "./shards/slot-map.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const ca = new TestCa();
 after(() => ca.remove());
 
@@ -83,16 +83,16 @@ describe("a client that is cut off", { concurrency: true }, () => {
       const room = drumline.object(Room, "k");
       const counts = room.watch("count")[Symbol.asyncIterator]();
       const lines = drumline.follow(Room, "k", "lines")[Symbol.asyncIterator]();
-      const session = await shards.withSession(SHARD, PATIENT);
+      const session = await shards.withSession(SHARD, LONG_TIMEOUT);
       assert.deepEqual([await room.add(), (await counts.next()).value, (await lines.next()).value?.value], [1, 1, 1]);
 
       for (const front of world.fronts) front.cut("clients");
-      const [count] = await Promise.all([room.add(), session.propose(kvPut("a", "1"), PATIENT)]);
+      const [count] = await Promise.all([room.add(), session.propose(kvPut("a", "1"), LONG_TIMEOUT)]);
       assert.deepEqual([count, (await counts.next()).value, (await lines.next()).value?.value], [2, 2, 2]);
       assert.equal(await room.me(), isSecure ? "ann" : undefined);
       for await (const key of drumline.keys(Room)) assert.equal(key, "k");
-      await shards.propose(SHARD, kvPut("b", "2"), PATIENT);
-      assert.equal(await new KvClient(shards, SHARD).getText("a", PATIENT), "1");
+      await shards.propose(SHARD, kvPut("b", "2"), LONG_TIMEOUT);
+      assert.equal(await new KvClient(shards, SHARD).getText("a", LONG_TIMEOUT), "1");
       assert.match(world.outsider.writeHealthMetrics(), /^drumline_forwarded_calls_total [1-9]/m);
 
       for (const front of world.fronts) front.cut("nobody");
@@ -108,9 +108,9 @@ describe("a client that is cut off", { concurrency: true }, () => {
     const [eve, web] = [clientOf(certificateOf("eve")), clientOf(certificateOf("site", "web"))];
     // The forwarder refuses a call if its stream for that caller takes long to open, and `HostClient` repeats nothing.
     const answerOf = async (client: HostClient, call: ObjectCall): Promise<unknown> =>
-      decodeValue((await insist(() => client.callObject(call, PATIENT, address))).value);
+      decodeValue((await insist(() => client.callObject(call, LONG_TIMEOUT, address))).value);
     const watched = async (client: HostClient, call: ObjectCall): Promise<unknown> => {
-      for await (const { value, index } of client.watch(OBJECT_SHARD, encodeWatchQuery(call), PATIENT)) {
+      for await (const { value, index } of client.watch(OBJECT_SHARD, encodeWatchQuery(call), LONG_TIMEOUT)) {
         return decodeValue(decodeWatchAnswer(value, index).value);
       }
       return assert.fail("no value");
@@ -126,11 +126,11 @@ describe("a client that is cut off", { concurrency: true }, () => {
     await assert.rejects(answerOf(web, { ...ofPage, name: "add" }), /over HTTP without schemas/);
     await assert.rejects(answerOf(eve, operationCall(OBJECT_SHARD, "status", undefined)), denied);
     const keysOf = (client: HostClient) =>
-      insist(() => client.listObjects({ shardId: OBJECT_SHARD, type: "room", limit: 1 }, PATIENT, address));
+      insist(() => client.listObjects({ shardId: OBJECT_SHARD, type: "room", limit: 1 }, LONG_TIMEOUT, address));
     await assert.rejects(keysOf(eve), { code: "DL_ERR_NOT_AUTHORIZED" });
     assert.deepEqual(await keysOf(web), []);
     const unlisted = world.hosts.host(0).apiAddress;
-    await assert.rejects(eve.callObject(ME, PATIENT, unlisted), { code: "DL_ERR_SHARD_NOT_FOUND" });
+    await assert.rejects(eve.callObject(ME, LONG_TIMEOUT, unlisted), { code: "DL_ERR_SHARD_NOT_FOUND" });
 
     // A host of version 0.3 forwards with this mark alone.
     const marked = new Metadata();
@@ -168,15 +168,15 @@ describe("a client that is cut off", { concurrency: true }, () => {
       world.hosts
         .host(i)
         .attachObjects(oneByOne({ call, list: async () => [], watch: () => assert.fail("not watched") }));
-      // This call keeps the stream open, so that later ones are sent at once.
+      // This call keeps the stream open, so that later ones are sent immediately.
       shards
         .host(address)
-        .callObject({ ...ME, name: "never" }, PATIENT)
+        .callObject({ ...ME, name: "never" }, LONG_TIMEOUT)
         .catch(() => {});
-      await shards.host(address).callObject(ME, PATIENT);
+      await shards.host(address).callObject(ME, LONG_TIMEOUT);
     }
     for (const i of [0, 1]) world.front(i).cut("all");
-    assert.deepEqual(await shards.callObject(ME, PATIENT), done);
+    assert.deepEqual(await shards.callObject(ME, LONG_TIMEOUT), done);
   });
 
   it("blames a silent host, and not itself, for calls that it cannot send", async (t) => {
@@ -184,7 +184,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
     hangAtCalls(world);
     const host = closing(t, new HostClient(world.front(0).address));
     // More than the window of a shard.
-    for (let i = 0; i < 600; i++) host.callObject(ME, PATIENT).catch(() => {});
+    for (let i = 0; i < 600; i++) host.callObject(ME, LONG_TIMEOUT).catch(() => {});
     await eventually("the host is silent", () => host.connection.silence());
     const expected = { code: "DL_ERR_UNREACHABLE", outcome: "rejected", message: /:\d+ does not answer$/ };
     await assert.rejects(host.callObject(ME, { timeoutMs: 100 }), expected);

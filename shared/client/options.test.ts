@@ -17,7 +17,7 @@ function warningsOf(t: TestContext): () => unknown[] {
 test("an admin request is refused if it would do something other than its options say", async () => {
   const masters = new MasterClient(NOWHERE);
   masters.close();
-  const orders = [
+  const calls = [
     [() => masters.createShard(loose({ app: "kv", dryRun: true })), /dryRun is not supported/],
     [() => masters.deleteShard(1, loose({ dryrun: true })), /expected dryRun: true/],
     [() => masters.removeHosts(["h"], loose({ dryRun: "true" })), /expected dryRun: true/],
@@ -38,7 +38,7 @@ test("an admin request is refused if it would do something other than its option
     [() => masters.pauseScheduler(loose({ dryRun: true })), /dryRun is not supported/],
     [() => masters.cancelOperation(1, loose({ dryRun: true })), /dryRun is not supported/],
   ] as const;
-  for (const [order, message] of orders) await assert.rejects(order, { code: "DL_ERR_INVALID_ARGUMENT", message });
+  for (const [call, message] of calls) await assert.rejects(call, { code: "DL_ERR_INVALID_ARGUMENT", message });
 });
 
 test("an unknown option causes one warning, which suggests the closest name and omits the value", async (t) => {

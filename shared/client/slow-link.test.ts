@@ -14,7 +14,7 @@ import { createRealEnv } from "../env/real-env.js";
 import { CALLS, type Handlers, NODE_HOST_SERVICE, serve } from "../wire/index.js";
 import { ShardClient } from "./index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 /** The line moves one piece in each tick of the client's liveness, so a busy machine slows down both alike. */
 const TICK_MS = 250;
 const PIECE_BYTES = 64 * 1024;
@@ -104,25 +104,25 @@ async function openClient(t: TestContext, pieces?: number) {
 describe("on a slow line", { concurrency: true }, () => {
   it("a large answer of an object is asked for once", async (t) => {
     const { client, asked } = await openClient(t);
-    assert.equal((await client.callObject(QUERY, PATIENT)).value.length, LARGE.length);
+    assert.equal((await client.callObject(QUERY, LONG_TIMEOUT)).value.length, LARGE.length);
     assert.deepEqual(asked(), { far: ["query"], near: [] });
   });
 
   it("large arguments are sent once", async (t) => {
     const { client, asked } = await openClient(t);
-    await client.callObject({ ...QUERY, args: LARGE }, PATIENT);
+    await client.callObject({ ...QUERY, args: LARGE }, LONG_TIMEOUT);
     assert.deepEqual(asked(), { far: ["command"], near: [] });
   });
 
   it("a large proposal of a session is sent once", async (t) => {
     const { client, asked } = await openClient(t);
-    await (await client.withSession(1, PATIENT)).propose(LARGE, PATIENT);
+    await (await client.withSession(1, LONG_TIMEOUT)).propose(LARGE, LONG_TIMEOUT);
     assert.deepEqual(asked(), { far: ["proposal"], near: [] });
   });
 
   it("a watch waits for a large first value", async (t) => {
     const { client } = await openClient(t);
-    const values = client.watch(1, "query", PATIENT);
+    const values = client.watch(1, "query", LONG_TIMEOUT);
     assert.equal((await values.next()).value?.value?.length, LARGE.length);
     await values.return(undefined);
   });
@@ -134,13 +134,13 @@ describe("on a slow line", { concurrency: true }, () => {
 
   it("the client moves to another host if its host dies in the middle of an answer", async (t) => {
     const { client, asked } = await openClient(t, 2);
-    await client.callObject(QUERY, PATIENT);
+    await client.callObject(QUERY, LONG_TIMEOUT);
     assert.deepEqual(asked(), { far: ["query"], near: ["query"] });
   });
 
   it("the client moves to another host if its host dies in the middle of a proposal", async (t) => {
     const { client, asked } = await openClient(t, 2);
-    await (await client.withSession(1, PATIENT)).propose(LARGE, PATIENT);
+    await (await client.withSession(1, LONG_TIMEOUT)).propose(LARGE, LONG_TIMEOUT);
     assert.deepEqual(asked(), { far: [], near: ["proposal"] });
   });
 });

@@ -277,7 +277,7 @@ export class ValueWriter {
    * Reserves four bytes for a length prefix, and returns the offset to pass to `endFrame`, which fills in the length.
    */
   beginFrame(): number {
-    this.#room(4);
+    this.#reserve(4);
     this.#length += 4;
     return this.#length;
   }
@@ -303,7 +303,7 @@ export class ValueWriter {
     return this;
   }
 
-  #room(extra: number): void {
+  #reserve(extra: number): void {
     if (this.#length + extra > this.#bytes.length) this.#grow(this.#length + extra);
   }
 
@@ -315,14 +315,14 @@ export class ValueWriter {
   }
 
   u8(value: number): this {
-    this.#room(1);
+    this.#reserve(1);
     this.#bytes[this.#length++] = value;
     return this;
   }
 
   /** A safe unsigned integer, seven bits per byte, the lowest first. */
   varint(value: number): this {
-    this.#room(8);
+    this.#reserve(8);
     const bytes = this.#bytes;
     let at = this.#length;
     let rest = value;
@@ -336,21 +336,21 @@ export class ValueWriter {
   }
 
   blob(value: Uint8Array): this {
-    this.varint(value.length).#room(value.length);
+    this.varint(value.length).#reserve(value.length);
     this.#put(value);
     return this;
   }
 
   /** Writes bytes without a length prefix. */
   raw(value: Uint8Array): this {
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#put(value);
     return this;
   }
 
   /** Writes bytes without a length prefix. They are given as a string of characters up to U+00FF. */
   rawLatin1(value: string): this {
-    this.#room(value.length);
+    this.#reserve(value.length);
     this.#length += this.#bytes.write(value, this.#length, "latin1");
     return this;
   }
@@ -368,7 +368,7 @@ export class ValueWriter {
   blobs(pieces: readonly Uint8Array[]): this {
     let length = 0;
     for (const piece of pieces) length += piece.length;
-    this.varint(length).#room(length);
+    this.varint(length).#reserve(length);
     for (const piece of pieces) this.#put(piece);
     return this;
   }
@@ -377,13 +377,13 @@ export class ValueWriter {
   text(value: string): this {
     if (value.length <= SHORT_TEXT && this.#ascii(value)) return this;
     const length = Buffer.byteLength(value);
-    this.varint(length).#room(length);
+    this.varint(length).#reserve(length);
     this.#length += this.#bytes.write(value, this.#length);
     return this;
   }
 
   #ascii(value: string): boolean {
-    this.#room(value.length + 1);
+    this.#reserve(value.length + 1);
     const bytes = this.#bytes;
     const at = this.#length;
     for (let i = 0; i < value.length; i++) {
@@ -439,7 +439,7 @@ export class ValueWriter {
       return value < 0 ? this.u8(Tag.NegativeInteger).varint(-value) : this.u8(Tag.Integer).varint(value);
     }
     if (!Number.isFinite(value)) throw this.#refusal(`is ${value}: ${ALLOWED}`);
-    this.u8(Tag.Number).#room(8);
+    this.u8(Tag.Number).#reserve(8);
     this.#length = this.#bytes.writeDoubleLE(value, this.#length);
     return this;
   }
@@ -472,7 +472,7 @@ export class ValueWriter {
 
   #array(list: readonly unknown[]): void {
     const { length } = list;
-    this.u8(Tag.Array).varint(length).#room(length);
+    this.u8(Tag.Array).varint(length).#reserve(length);
     this.enter(list);
     for (let index = 0; index < length; index++) this.element(list, index);
     this.leave();

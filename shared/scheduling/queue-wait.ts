@@ -22,7 +22,7 @@ const WAIT_MIN_MS = 50;
  * Unless the queue is already shedding load, it rejects a new call only if recent calls have waited for this fraction
  * of the new call's timeout.
  */
-const PATIENCE_SHARE = 0.8;
+const TIMEOUT_SHARE = 0.8;
 /**
  * After its last rejection, the queue keeps shedding load for this multiple of the call timeout. A mild overload needs
  * that long to fill the queue again.
@@ -133,7 +133,7 @@ export class QueueLoadShedder {
     if (estimate === undefined || nowMs - this.#estimatedMs > SHEDDING_TIMEOUTS * timeoutMs) return false;
     const { ms, calls } = this.#mean;
     if (this.#sheds(timeoutMs, nowMs)) return (ahead * ms) / calls > SHEDDING_WAIT_SHARE * timeoutMs;
-    return estimate.longestWaitMs >= PATIENCE_SHARE * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
+    return estimate.longestWaitMs >= TIMEOUT_SHARE * timeoutMs && ahead * estimate.msPerCall > timeoutMs;
   }
 
   /** True if a call has spent most of its timeout in the queue, and would not finish in the remaining time. */
@@ -141,7 +141,7 @@ export class QueueLoadShedder {
     const leftMs = deadlineMs - nowMs;
     if (nowMs - arrivedMs < Math.max(WAIT_MIN_MS, leftMs)) return false;
     const timeoutMs = deadlineMs - arrivedMs;
-    if (!this.#sheds(timeoutMs, nowMs)) return leftMs <= Math.min(this.#finishMs, (1 - PATIENCE_SHARE) * timeoutMs);
+    if (!this.#sheds(timeoutMs, nowMs)) return leftMs <= Math.min(this.#finishMs, (1 - TIMEOUT_SHARE) * timeoutMs);
     return leftMs <= Math.max(SHEDDING_MARGIN * timeoutMs, SHEDDING_FINISHES * this.#finishMs + REPLY_MS);
   }
 

@@ -28,7 +28,7 @@ export interface JobLimit {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
   /** If true, the deadline only decides whether the job is accepted. An accepted job waits for as long as it takes. */
-  readonly isPatient?: boolean;
+  readonly isAdmissionOnly?: boolean;
 }
 
 /** One call, or a batch of calls, that runs application code in a `ShardQueue`. */
@@ -200,9 +200,9 @@ export class ShardQueue implements ScheduledQueue {
   #rejectIfLate(entry: Entry, nowMs: TimeMs): void {
     const { job, sinceMs, calls } = entry;
     if (job.limit === undefined || calls === 0 || job.left === 0) return;
-    const { deadlineMs, signal, isPatient } = job.limit;
+    const { deadlineMs, signal, isAdmissionOnly } = job.limit;
     if (signal?.aborted === true) job.reject(new OpError("DL_ERR_ABORTED"));
-    else if (isPatient !== true && this.#wait?.isTooLate(sinceMs, deadlineMs, nowMs) === true) {
+    else if (isAdmissionOnly !== true && this.#wait?.isTooLate(sinceMs, deadlineMs, nowMs) === true) {
       job.reject(this.#wait.reject(job.left, deadlineMs - sinceMs, nowMs));
     } else return;
     this.#calls -= calls;

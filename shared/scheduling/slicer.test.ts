@@ -130,7 +130,7 @@ test("steps that are longer than a slice do not raise the share of background wo
   assertNear(await new Loop(4).shares(2_000, ["background"], 5), [0.2]);
 });
 
-test("a slice and a round stay within the lowest limit, and work goes on beside any round", async () => {
+test("a slice and a round stay within the lowest limit, and work continues beside any round", async () => {
   const loop = new Loop(49);
   loop.slicer.fitInto(64);
   loop.slicer.fitInto(1_000);
@@ -150,7 +150,7 @@ test("a host that was busy long ago has short slices", async () => {
   assert.ok(loop.longestStopMs <= 1 + STEP_MS, `${loop.longestStopMs}`);
 });
 
-test("while the clock stands still, as in a simulation, other events still happen between the steps", async () => {
+test("while the clock is frozen, as in a simulation, other events still happen between the steps", async () => {
   const loop = new Loop(0);
   const order: string[] = [];
   function* steps(name: string): SteppedComputation<number> {
@@ -161,7 +161,7 @@ test("while the clock stands still, as in a simulation, other events still happe
   assert.match(order.join(""), /^(a{1,24}b{1,30}){3,}$/);
 });
 
-test("a computation that throws rejects, and the others go on", async () => {
+test("a computation that throws rejects, and the others continue", async () => {
   const loop = new Loop(2);
   function* failing(): SteppedComputation<number> {
     yield;

@@ -41,13 +41,13 @@ export function truncateText(text: string, charsMax: number): string {
 export function describeThrown(thrown: unknown, charsMax: number): string {
   const links: Link[] = [];
   addLinks(links, thrown, "", new Set());
-  let room = charsMax - links.reduce((sum, { before, after }) => sum + before.length + after.length, 0);
+  let charsLeft = charsMax - links.reduce((sum, { before, after }) => sum + before.length + after.length, 0);
   const lengths = links.map(({ message }) => message.length).sort((a, b) => a - b);
   let share = charsMax;
   for (const [at, length] of lengths.entries()) {
-    share = Math.max(1, Math.floor(room / (lengths.length - at)));
+    share = Math.max(1, Math.floor(charsLeft / (lengths.length - at)));
     if (length > share) break;
-    room -= length;
+    charsLeft -= length;
   }
   return truncateText(
     links.map(({ before, message, after }) => before + truncateText(message, share) + after).join(""),

@@ -355,7 +355,7 @@ test("P48: damaged pages are found before they are used, also if they may have c
   const again = await opened(t, image);
   assert.equal(get(again.machine, "key19"), "a19");
   await again.machine.close();
-  assert.ok(!(await readdir(image)).includes("in-use"), "closed well: the next start looks at no pages first");
+  assert.ok(!(await readdir(image)).includes("in-use"), "closed well: the next start checks no pages first");
 });
 
 test("a directory of a later version, or with damaged metadata, is refused", async () => {

@@ -14,7 +14,7 @@ import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 /** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
 export class DamagedReplicaTracker {
   readonly #openedMs: TimeMs;
-  readonly #sound = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
+  readonly #healthy = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
   /**
    * This replica's applied index at the last two polls. Other voters are compared with the older value, because a
    * follower is always a little behind its leader.
@@ -29,21 +29,21 @@ export class DamagedReplicaTracker {
   }
 
   onAnswer(from: ReplicaId, { applied, mayLead }: VoterProgress, nowMs: TimeMs): void {
-    if (applied >= this.#appliedBefore) this.#sound.set(from, { mayLead, atMs: nowMs });
+    if (applied >= this.#appliedBefore) this.#healthy.set(from, { mayLead, atMs: nowMs });
   }
 
   poll(damage: Damage, applied: Index, nowMs: TimeMs): void {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
-    for (const [id, { atMs }] of this.#sound) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#sound.delete(id);
-    if (this.#sound.size > 0) damage.verdict = "yields";
+    for (const [id, { atMs }] of this.#healthy) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#healthy.delete(id);
+    if (this.#healthy.size > 0) damage.verdict = "yields";
     else if (nowMs - this.#openedMs > PROGRESS_ANSWER_TTL_MS) damage.verdict = "servesOn";
   }
 
   /** Returns the healthy voters that are willing to lead, or all healthy voters if none is willing. */
   successors(): ReplicaId[] {
-    const sound = [...this.#sound];
-    const willing = sound.filter(([, { mayLead }]) => mayLead);
-    return (willing.length > 0 ? willing : sound).map(([id]) => id);
+    const healthy = [...this.#healthy];
+    const willing = healthy.filter(([, { mayLead }]) => mayLead);
+    return (willing.length > 0 ? willing : healthy).map(([id]) => id);
   }
 }

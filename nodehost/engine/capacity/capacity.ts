@@ -96,7 +96,7 @@ export class Capacity {
       if (!replica.working || !replica.lacksRoom) this.#refusing.delete(replica);
     }
     this.shrinker.check(state);
-    this.copies.setRoom(state.roomBytes);
+    this.copies.setFreeBytes(state.roomBytes);
   }
 
   /** Called on the host's tick. */

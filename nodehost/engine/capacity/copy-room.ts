@@ -32,7 +32,7 @@ export class SnapshotSpaceGuard {
     this.#giveUp = giveUp;
   }
 
-  setRoom(roomBytes: number): void {
+  setFreeBytes(roomBytes: number): void {
     this.#roomBytes = roomBytes;
     for (const replica of this.#owedBytes.keys()) {
       if (!replica.working || replica.rsm.applied > 0) this.#owedBytes.delete(replica);

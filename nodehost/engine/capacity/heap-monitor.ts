@@ -69,7 +69,7 @@ const DECODED = { upTo: 0.6, least: 1 / 32 };
  * entries of leaders on other hosts, and for values that need more heap than their encoded size. Once the estimated
  * heap use reaches the fraction `heldFrom`, all writes wait for the next garbage collection.
  */
-const UNDER_WAY = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
+const IN_FLIGHT = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
 /** The limit that a host is close to: V8's heap limit, or the memory limit of the process. */
 type Limit = "heap" | "memory";
@@ -225,7 +225,7 @@ export class HeapMonitor {
 
   #budgetAt(liveBytes: number): number {
     const freeBytes = HEAP_SHARES.full * this.limitBytes - liveBytes;
-    return Math.max(UNDER_WAY.least * this.limitBytes, UNDER_WAY.share * freeBytes);
+    return Math.max(IN_FLIGHT.least * this.limitBytes, IN_FLIGHT.share * freeBytes);
   }
 
   onPulse(
@@ -365,7 +365,7 @@ export class HeapMonitor {
     const data = this.#sum();
     const liveBytes = this.#estimate(data);
     const isDoubtful = isNear && this.#fills(liveBytes, data) !== isFull;
-    const isOvertaken = isDoubtful && !isFull && liveBytes >= UNDER_WAY.heldFrom * this.limitBytes;
+    const isOvertaken = isDoubtful && !isFull && liveBytes >= IN_FLIGHT.heldFrom * this.limitBytes;
     this.#writeBytesMax = isOvertaken && this.#heap?.collect !== undefined ? 0 : this.#budgetAt(liveBytes);
     this.#writtenBytes = 0;
     // Also count the entries that have arrived but are not applied yet. The live heap alone is not enough: each host

@@ -8,7 +8,7 @@ class Item implements ItemWithDeadline {
   readonly name: number;
   armedSlot = UNARMED;
   /** Number of reads of the deadline. */
-  looks = 0;
+  checks = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;
 
   constructor(name: number) {
@@ -16,7 +16,7 @@ class Item implements ItemWithDeadline {
   }
 
   get deadlineMs(): number {
-    this.looks += 1;
+    this.checks += 1;
     return this.#deadlineMs;
   }
 
@@ -67,12 +67,12 @@ test("an item without a deadline is never visited, one whose deadline moves away
   wheel.arm(idle);
   follower.deadlineMs = 1_500;
   wheel.arm(follower);
-  idle.looks = 0;
-  follower.looks = 0;
+  idle.checks = 0;
+  follower.checks = 0;
   for (let nowMs = 1_050; nowMs <= 101_050; nowMs += 50) {
     follower.deadlineMs = nowMs + 500;
     assert.deepEqual(wheel.take(nowMs), []);
   }
-  assert.equal(idle.looks, 0);
-  assert.ok(follower.looks <= 2 * 201, `${follower.looks} looks in 2,001 ticks`);
+  assert.equal(idle.checks, 0);
+  assert.ok(follower.checks <= 2 * 201, `${follower.checks} checks in 2,001 ticks`);
 });

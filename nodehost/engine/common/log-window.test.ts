@@ -16,7 +16,7 @@ test("light traffic before a burst does not lower the limit for that burst", () 
   pass(4_500_000, 600);
   const call = { timeoutMs: 1_000, deadlineMs: nowMs + 1_000 };
   window.enter(++position, 3_000_000, nowMs);
-  assert.equal(window.hasRoom(call, 300_000, nowMs), true);
+  assert.equal(window.hasCapacity(call, 300_000, nowMs), true);
   window.enter(++position, 4_500_000, nowMs);
-  assert.equal(window.hasRoom(call, 300_000, nowMs), false);
+  assert.equal(window.hasCapacity(call, 300_000, nowMs), false);
 });

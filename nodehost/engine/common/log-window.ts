@@ -168,7 +168,7 @@ export class LogAdmissionWindow {
    * True if a command of this size may enter the log now, false if it must wait. `stretch` multiplies the limit for
    * this command.
    */
-  hasRoom(call: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
+  hasCapacity(call: CallDeadline, size: number, nowMs: TimeMs, stretch = 1): boolean {
     return this.isQuick(nowMs) || this.#fitsSlowLog(call, size, nowMs, stretch);
   }
 
@@ -177,7 +177,7 @@ export class LogAdmissionWindow {
     this.#limitsUntilMs = nowMs + PERIOD_MS;
   }
 
-  /** True if entries pass through the log so quickly that it has room for any command. */
+  /** True if entries pass through the log so quickly that it has capacity for any command. */
   isQuick(nowMs: TimeMs): boolean {
     return this.#delayMs(nowMs) < DELAY_MS_MIN && !this.#isLimiting(nowMs);
   }
@@ -236,7 +236,7 @@ export class LogAdmissionWindow {
 
   /**
    * Records that the batches up to `position` are finished. Returns true if commands that had to wait should call
-   * `hasRoom` again.
+   * `hasCapacity` again.
    */
   leave(position: number, now: () => TimeMs): boolean {
     const batches = this.#batches;

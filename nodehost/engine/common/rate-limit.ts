@@ -12,7 +12,7 @@ import type { ClientDelay } from "./client-delay.js";
  * the clients' latency exceeds the tolerated latency (client-delay.ts): an excess of 5 ms causes a pause of 20 ms. That
  * applies to a full-size chunk; the pause after a smaller chunk is proportionally shorter.
  */
-const DELAY_REST = 4;
+const PAUSE_FACTOR = 4;
 /**
  * Pausing for the sake of clients slows a snapshot transfer down by this factor at most, because a shard that lacks a
  * replica is at risk.
@@ -64,7 +64,7 @@ export class RateLimit {
   }
 
   #pauseForClients(bytes: number): number {
-    const wantedMs = (DELAY_REST * this.#clients.copied() * bytes) / LIMITS.snapshotChunkBytes;
+    const wantedMs = (PAUSE_FACTOR * this.#clients.copied() * bytes) / LIMITS.snapshotChunkBytes;
     const chunkMs = (1000 * bytes) / (this.#bytesPerSecond || LIMITS.snapshotBytesPerSecond);
     return Math.min(wantedMs, (SLOWDOWN_MAX - 1) * chunkMs);
   }

@@ -87,9 +87,9 @@ test("merged updates have the same effect as separate ones, in all small cases",
           if (one !== undefined) merged.push(one);
           else if (last !== undefined) merged.push(last, update);
         }
-        const atOnce = await appendAll([[START], merged]);
-        assert.ok(atOnce !== undefined, `refused: ${JSON.stringify(merged)}`);
-        assert.equal(await view(atOnce), await view(sequential), JSON.stringify(updates));
+        const batched = await appendAll([[START], merged]);
+        assert.ok(batched !== undefined, `refused: ${JSON.stringify(merged)}`);
+        assert.equal(await view(batched), await view(sequential), JSON.stringify(updates));
         compared += 1;
       }
     }
@@ -222,7 +222,7 @@ test("a full disk: all updates are kept in order, retried at each tick, and repo
   assert.equal(log.appends.length, 3);
 });
 
-test("a full disk: updates without entries are written at once, the others when there is space", async () => {
+test("a full disk: updates without entries are written immediately, the others when there is space", async () => {
   const { log, errors, done, queue, add } = setup();
   const blocks = [makeBlock(1, 1, 1)];
   queue.add({ shardId: 1, replicaId: 1, blocks, hardState: hardStateOf(1, 0) }, () => done.push("entries"));

@@ -208,7 +208,7 @@ test("a new replica waits without a limit", () => {
   assert.notEqual(start.newcomer.hold, "");
 });
 
-test("a starting replica repeats its query at increasing intervals, and at once to a member that becomes reachable", () => {
+test("a starting replica repeats its query with backoff, and immediately to a member that becomes reachable", () => {
   const start = new Start(3, "unproven");
   assert.equal(start.recalls().length, 2);
   start.answer(2, "unknown");

@@ -47,7 +47,7 @@ export class HostWatchState {
   /** Members to which this leader sent Quiesce when it last quiesced. */
   notified: readonly ReplicaId[] = EMPTY_LIST;
   /** Set while `HostWatch` has the replica registered as quiesced. */
-  rest: QuiescedPeriod | undefined;
+  quiescence: QuiescedPeriod | undefined;
   /** True while the replica is queued to be woken. */
   waking = false;
 }

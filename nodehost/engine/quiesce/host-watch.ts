@@ -73,7 +73,7 @@ export class HostWatch {
   /** Shortest and longest election timeout of all replicas that ever ran here. */
   #shortestTimeoutMs = Number.POSITIVE_INFINITY;
   #longestTimeoutMs = 0;
-  #resting = 0;
+  #quiescedCount = 0;
   #answered = false;
   /**
    * End of the last stall of this process. Silence counts only from then on, because nothing could be received before.
@@ -90,8 +90,8 @@ export class HostWatch {
   }
 
   /** Number of quiesced replicas on this host. */
-  get resting(): number {
-    return this.#resting;
+  get quiescedCount(): number {
+    return this.#quiescedCount;
   }
 
   /** End of the last stall of this process. */
@@ -114,13 +114,13 @@ export class HostWatch {
     const { watched, serving } = replica;
     const membership = serving ? replica.raft.membership : EMPTY_MEMBERSHIP;
     if (membership !== watched.membership || replica.config.quiesce !== watched.wants) this.#link(replica, membership);
-    const rests = serving && replica.raft.quiesced;
-    if (rests && watched.rest === undefined) this.#settle(replica);
-    else if (!rests && watched.rest !== undefined) this.#unsettle(replica);
+    const isQuiesced = serving && replica.raft.quiesced;
+    if (isQuiesced && watched.quiescence === undefined) this.#settle(replica);
+    else if (!isQuiesced && watched.quiescence !== undefined) this.#unsettle(replica);
   }
 
   /** Quiesces the shard of this leader if possible. Returns whether it did. */
-  rest(replica: WatchedReplica, nowMs: TimeMs): boolean {
+  tryQuiesce(replica: WatchedReplica, nowMs: TimeMs): boolean {
     let notified: readonly ReplicaId[] = EMPTY_LIST;
     const hostOf = (id: ReplicaId): MemberHostLiveness => {
       const host = this.#hostOf(replica, id);
@@ -148,7 +148,7 @@ export class HostWatch {
     const { raft, watched, shardId } = replica;
     if (!raft.quiesced) return;
     if (raft.role !== "leader") {
-      const [host] = watched.rest?.hosts ?? [];
+      const [host] = watched.quiescence?.hosts ?? [];
       if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[digestGroupOf(shardId)] ?? 0);
       return;
     }
@@ -165,13 +165,13 @@ export class HostWatch {
   statusOf(replica: WatchedReplica): RaftStatus {
     const status = replica.raft.status();
     if (!status.quiesced) return status;
-    return { ...status, peers: status.peers.map((peer) => this.#peerAtRest(replica, peer)) };
+    return { ...status, peers: status.peers.map((peer) => this.#quiescedPeer(replica, peer)) };
   }
 
-  #peerAtRest(replica: WatchedReplica, peer: PeerStatus): PeerStatus {
+  #quiescedPeer(replica: WatchedReplica, peer: PeerStatus): PeerStatus {
     const { watched } = replica;
     const host = watched.notified.includes(peer.replicaId) ? this.#hostOf(replica, peer.replicaId) : undefined;
-    if (watched.rest === undefined || host === undefined) return { ...peer, active: false };
+    if (watched.quiescence === undefined || host === undefined) return { ...peer, active: false };
     return { ...peer, lastContactMs: Math.max(peer.lastContactMs, host.heardMs), active: !host.silent };
   }
 
@@ -189,16 +189,16 @@ export class HostWatch {
   #settle(replica: WatchedReplica): void {
     const { raft, watched, shardId, replicaId } = replica;
     const { term, leaderId } = raft;
-    const rest: QuiescedPeriod = { hosts: EMPTY_LIST, links: EMPTY_LIST, seenMs: undefined };
-    this.#resting += 1;
-    watched.rest = rest;
+    const period: QuiescedPeriod = { hosts: EMPTY_LIST, links: EMPTY_LIST, seenMs: undefined };
+    this.#quiescedCount += 1;
+    watched.quiescence = period;
     if (raft.role !== "leader") {
       const host = this.#hostOf(replica, leaderId);
       // If the leader's host cannot be monitored, wake the replica immediately.
       if (host === undefined || host.silent) this.#wake(replica, host !== undefined);
       if (host === undefined) return;
       host.followed.add({ shardId, term, leaderId, memberId: replicaId }, replica, 0);
-      rest.hosts = copyAndAppend(rest.hosts, host);
+      period.hosts = copyAndAppend(period.hosts, host);
       return;
     }
     for (const [memberId] of membersOf(watched.membership)) {
@@ -207,23 +207,23 @@ export class HostWatch {
       const host = watched.notified.includes(memberId) ? this.#table.bind(link) : undefined;
       if (host === undefined) {
         link.left.add(replica);
-        rest.links = copyAndAppend(rest.links, link);
+        period.links = copyAndAppend(period.links, link);
       } else {
         host.led.add({ shardId, term, leaderId, memberId }, replica, this.#sequence + 1);
-        rest.hosts = copyAndAppend(rest.hosts, host);
+        period.hosts = copyAndAppend(period.hosts, host);
       }
     }
   }
 
   #unsettle(replica: WatchedReplica): void {
     const { watched, shardId } = replica;
-    for (const host of watched.rest?.hosts ?? []) {
+    for (const host of watched.quiescence?.hosts ?? []) {
       host.led.delete(shardId);
       host.followed.delete(shardId);
     }
-    for (const link of watched.rest?.links ?? []) link.left.delete(replica);
-    watched.rest = undefined;
-    this.#resting -= 1;
+    for (const link of watched.quiescence?.links ?? []) link.left.delete(replica);
+    watched.quiescence = undefined;
+    this.#quiescedCount -= 1;
   }
 
   #linkOf(replica: WatchedReplica, id: ReplicaId): MemberTarget | undefined {

@@ -111,13 +111,13 @@ test("a slow disk: transfer to a faster host, step down if that fails within an 
   assert.deepEqual(replica.raft.calls, ["transfer 2", "stepDown"]);
 });
 
-test("a slow disk that recovers in between starts over; after a refused transfer the leader steps down at once", () => {
+test("a slow disk that recovers midway starts over; after a refused transfer a leader steps down immediately", () => {
   const replica = fakeReplica([peer(2, { match: AHEAD })]);
   const { disk, clock } = slowDisk([replica]);
   ageTo(disk, clock, [replica], T);
   clock.ageMs = 0;
   const untouched = (function* (): Iterable<SlowDiskReplica> {
-    yield assert.fail("no replica is looked at while the log is quick");
+    yield assert.fail("no replica is checked while the log is quick");
   })();
   disk.check(untouched, T / 2);
   ageTo(disk, clock, [replica], T);
@@ -129,7 +129,7 @@ test("a slow disk that recovers in between starts over; after a refused transfer
   const busy = fakeReplica([peer(2, { match: AHEAD })], "busy");
   const second = slowDisk([busy]);
   ageTo(second.disk, second.clock, [busy], (6 * T) / 10);
-  assert.deepEqual(busy.raft.calls, ["transfer 2"], "one is under way: it gets its time");
+  assert.deepEqual(busy.raft.calls, ["transfer 2"], "one is in flight: it gets its time");
 });
 
 test("a slow disk that the quorum needs keeps its leadership", () => {

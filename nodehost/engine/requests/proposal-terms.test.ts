@@ -5,7 +5,7 @@ import { ProposalTerms } from "./proposal-terms.js";
 
 test("proposals are lost with their term, not earlier and not twice", () => {
   const handed = new ProposalTerms(1);
-  assert.equal(handed.applied(3), undefined, "nothing is under way");
+  assert.equal(handed.applied(3), undefined, "nothing is in flight");
   handed.note(3, 5);
   handed.note(3, 9);
   assert.equal(handed.applied(3), undefined, "they may still be applied");

@@ -26,12 +26,12 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
     new OverloadMeter(env.now),
   );
   const turnMs = net.nowMs;
-  const answeredAtOnce = (): number => {
+  const answeredImmediately = (): number => {
     tracker.reads.add(new RequestState("readIndex", SHARD, Number.POSITIVE_INFINITY));
     tracker.askRead(turnMs);
     return raft.takeOutput().readStates.length;
   };
-  assert.equal(answeredAtOnce(), 1);
+  assert.equal(answeredImmediately(), 1);
   net.nowMs = raft.leaseUntilMs;
-  assert.equal(answeredAtOnce(), 0);
+  assert.equal(answeredImmediately(), 0);
 });

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { LogPins } from "./log-pins.js";
 
 const ELECTION_MS = 50;
-const PATIENCE_MS = 20 * ELECTION_MS;
+const TIMEOUT_MS = 20 * ELECTION_MS;
 
 /** Replica 2 is sent a snapshot at index 100. */
 function sending() {
@@ -16,9 +16,9 @@ function sending() {
     onBehind: (_, why) => state.behind.push(why),
   });
   pins.sending(2, 100);
-  /** The index up to which the leader compacts, a little more than its patience later. */
+  /** The index up to which the leader compacts, a little more than its timeout later. */
   const later = (last: number, match: number): number => {
-    Object.assign(state, { nowMs: state.nowMs + PATIENCE_MS + 1, last, match });
+    Object.assign(state, { nowMs: state.nowMs + TIMEOUT_MS + 1, last, match });
     return pins.bound(last - 10);
   };
   return { pins, state, later };

@@ -23,7 +23,7 @@ import { LogPins } from "./log-pins.js";
  * The longest pause before sending again to a receiver that had no disk space, in election timeouts. The pause is
  * limited because it also delays the receiver's recovery.
  */
-const NO_ROOM_TIMEOUTS_MAX = 8;
+const DISK_FULL_TIMEOUTS_MAX = 8;
 
 /** The part of a replica that its snapshots need. */
 export interface SnapshottingReplica extends ReplicaKey {
@@ -140,7 +140,7 @@ export class SnapshotOutbox {
   }
 
   #backOff(to: ReplicaId, last: Backoff | undefined): void {
-    const timeouts = Math.min(2 * (last?.timeouts ?? 1), NO_ROOM_TIMEOUTS_MAX);
+    const timeouts = Math.min(2 * (last?.timeouts ?? 1), DISK_FULL_TIMEOUTS_MAX);
     this.#backoffs.set(to, { timeouts, untilMs: this.#ports.env.now() + timeouts * this.#electionTimeoutMs });
   }
 

@@ -49,11 +49,11 @@ export async function thaw({ splitId }: SplitStepRequest, { replica, options }: 
  * Retires the parent shard of a split, so that its children take over. Resolves only if the shard is retired under this
  * split id, because the masters end the split on that answer.
  */
-export async function retire(order: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
+export async function retire(step: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
-  const { splitId, children } = order;
+  const { splitId, children } = step;
   if (children.some((child) => child.shardId === shardId)) throw refusal(`shard ${shardId} cannot be its own child`);
-  if (isSealedBy(machine.split, splitId)) await commit(replica, retireEntry(order), options.timeoutMs);
+  if (isSealedBy(machine.split, splitId)) await commit(replica, retireEntry(step), options.timeoutMs);
   if (!isRetired(machine) || machine.split.splitId !== splitId)
     throw refusal(`shard ${shardId} is not sealed for split ${splitId}, so it keeps its objects`);
 }

@@ -27,14 +27,14 @@ function open() {
   const shards = new ObjectShards([Job]);
   /** Returns the numbers of tasks and objects. */
   const repairTasks = async (
-    order: Omit<TaskRepairRequest, "dryRun">,
+    request: Omit<TaskRepairRequest, "dryRun">,
     dryRun = false,
     pauseMs = 50,
   ): Promise<number[]> => {
     let [tasks, objects] = [0, 0];
     let from: TaskRepairRequest["from"];
     do {
-      const page = await shards.operate(1, "amend", { ...order, dryRun, from });
+      const page = await shards.operate(1, "amend", { ...request, dryRun, from });
       [tasks, objects, from] = [tasks + page.tasks, objects + page.objects, page.next];
       await shards.world.run(pauseMs);
     } while (from !== undefined);

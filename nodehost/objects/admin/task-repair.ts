@@ -21,23 +21,23 @@ const ROUNDS_MAX = 20;
 /** Runs one page of an operator's request to retry or drop tasks, or to remove objects. */
 export async function repairTasks(
   replica: ReplicaPort,
-  order: TaskRepairRequest,
+  request: TaskRepairRequest,
   timeoutMs?: number,
 ): Promise<TaskRepairPage> {
   const { machine } = replica;
-  if (order.action === "dropGivenUp")
-    return { tasks: await forget(replica, order, timeoutMs), objects: 0, next: undefined };
-  const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = order;
-  const tasks = pageOf(replica, order, ({ id }) => id > from.afterId && id <= from.lastId);
+  if (request.action === "dropGivenUp")
+    return { tasks: await forget(replica, request, timeoutMs), objects: 0, next: undefined };
+  const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = request;
+  const tasks = pageOf(replica, request, ({ id }) => id > from.afterId && id <= from.lastId);
   let keys: readonly string[] = [];
   if (action === "remove" && key === undefined) keys = machine.keys(type, from.afterKey, PAGE_OBJECTS);
   else if (action === "remove" && key !== undefined && from.afterKey === undefined && machine.find(type, key))
     keys = [key];
-  let count = order.dryRun ? tasks.length : await change(replica, order, { tasks, keys }, timeoutMs);
+  let count = request.dryRun ? tasks.length : await change(replica, request, { tasks, keys }, timeoutMs);
   const isLast = tasks.length < PAGE_TASKS && keys.length < PAGE_OBJECTS;
-  if (isLast && !order.dryRun && action !== "retry")
-    count += await dropRenumbered(replica, { ...order, from }, timeoutMs);
-  if (isLast && action === "remove") await forget(replica, order, timeoutMs);
+  if (isLast && !request.dryRun && action !== "retry")
+    count += await dropRenumbered(replica, { ...request, from }, timeoutMs);
+  if (isLast && action === "remove") await forget(replica, request, timeoutMs);
   const next = {
     afterId: tasks.length === PAGE_TASKS ? (tasks.at(-1)?.id ?? 0) : from.lastId,
     lastId: from.lastId,
@@ -61,9 +61,9 @@ export function selectGivenUpEffects(
  * Removes the selected effects from the list of effects that were given up, and returns their number. No paging is
  * needed, because a shard's whole list fits into one log entry.
  */
-async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
-  const effects = selectGivenUpEffects(replica, order);
-  if (effects.length > 0 && !order.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
+async function forget(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
+  const effects = selectGivenUpEffects(replica, request);
+  if (effects.length > 0 && !request.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
   return effects.length;
 }
 
@@ -71,24 +71,24 @@ async function forget(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?
  * Drops the tasks that the pages have missed. The pages cover only the ids that existed when the request began. A task
  * gets a new id whenever it fails, so the pages miss those that have failed since then.
  */
-async function dropRenumbered(replica: ReplicaPort, order: TaskRepairRequest, timeoutMs?: number): Promise<number> {
+async function dropRenumbered(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   // The action "drop" spares tasks with only one failure, because they were not failing yet when the request began.
-  const failuresMin = order.action === "drop" ? 2 : 1;
-  const lastId = order.from?.lastId ?? 0;
+  const failuresMin = request.action === "drop" ? 2 : 1;
+  const lastId = request.from?.lastId ?? 0;
   let count = 0;
   for (let round = 0; round < ROUNDS_MAX; round++) {
-    const tasks = pageOf(replica, order, ({ id, failures }) => id > lastId && failures >= failuresMin);
+    const tasks = pageOf(replica, request, ({ id, failures }) => id > lastId && failures >= failuresMin);
     if (tasks.length === 0) break;
-    count += await change(replica, order, { tasks, keys: [] }, timeoutMs);
+    count += await change(replica, request, { tasks, keys: [] }, timeoutMs);
   }
   return count;
 }
 
-function pageOf({ machine }: ReplicaPort, order: TaskRepairRequest, isWanted: (task: Task) => boolean): Task[] {
+function pageOf({ machine }: ReplicaPort, request: TaskRepairRequest, isWanted: (task: Task) => boolean): Task[] {
   const tasks: Task[] = [];
   for (const task of machine.tasks.all.values()) {
     if (tasks.length === PAGE_TASKS) break;
-    if (isWanted(task) && isSelected(task, order)) tasks.push(task);
+    if (isWanted(task) && isSelected(task, request)) tasks.push(task);
   }
   return tasks;
 }

@@ -1,4 +1,4 @@
-/** The orders of a split, and what becomes of calls, messages and effects while it runs and afterwards. */
+/** The steps of a split, and what becomes of calls, messages and effects while it runs and afterwards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { hasReason } from "../../../shared/errors.js";
@@ -49,7 +49,7 @@ function lists() {
   return { shards: new SplitShards([List]), running, callers };
 }
 
-test("orders may be repeated and arrive late, and only a sealed shard is retired", async () => {
+test("steps may be repeated and arrive late, and only a sealed shard is retired", async () => {
   const { shards } = lists();
   const freeze = async (splitId: number) => (await shards.operate(1, "freeze", { splitId })).sealedIndex;
   await shards.operate(1, "thaw", { splitId: 1 });
@@ -246,13 +246,13 @@ test("metrics show how long a shard is frozen, and count each object once", asyn
   assert.deepEqual(read(), ["main 1", "main 0", "main 0"]);
 });
 
-test("the orders and the state of a split have these bytes", async () => {
+test("the steps and the state of a split have these bytes", async () => {
   const { shards } = lists();
-  const orders = [thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
+  const steps = [thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
-  assert.deepEqual(orders.map(hex), ["011b01", "011a0201", "011c02020200038040"]);
+  assert.deepEqual(steps.map(hex), ["011b01", "011a0201", "011c02020200038040"]);
   const machine = shards.machine();
-  machine.update([levelEntry(4), ...orders].map((cmd, at) => ({ index: at + 1, cmd })));
+  machine.update([levelEntry(4), ...steps].map((cmd, at) => ({ index: at + 1, cmd })));
   assert.equal(
     (await shards.snapshot()).map(hex).join(""),
     "1c00000005040000000000000400000000000000000203000300020200038040",
@@ -260,13 +260,13 @@ test("the orders and the state of a split have these bytes", async () => {
   assert.deepEqual(machine.update([{ index: 5, cmd: rewindEntry(9, 1, 0) }]), [FROZEN_SHARD_RESULT]);
 });
 
-test("damaged orders never stop a replica, and leave a state that snapshots hold", async () => {
-  const orders = [freezeEntry(1, 1), thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
+test("damaged steps never stop a replica, and leave a state that snapshots hold", async () => {
+  const steps = [freezeEntry(1, 1), thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
   const random = seededRandom(1);
   const damaged = (cmd: Uint8Array): Uint8Array =>
     Uint8Array.from(cmd, (byte, at) => (at > 1 && random.int(6) === 0 ? random.int(2) * random.int(256) : byte));
   for (let round = 0; round < 200; round++) {
-    const entries = orders.map((cmd) => damaged(round % 5 === 0 ? cmd.subarray(0, 2 + random.int(cmd.length)) : cmd));
+    const entries = steps.map((cmd) => damaged(round % 5 === 0 ? cmd.subarray(0, 2 + random.int(cmd.length)) : cmd));
     assert.deepEqual(await checkStateMachine(objectApp("t", []), [levelEntry(4), ...entries]), [], `round ${round}`);
   }
 });

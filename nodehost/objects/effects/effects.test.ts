@@ -236,9 +236,9 @@ test("an object with 100,000 hanging effects takes its share of the slots and me
 test("above the budget of a shard, large objects are refused first, then large effects, then all", () => {
   const budget = new EffectBudget();
   const MIB = 1024 * 1024;
-  const room = { bytesMax: LIMITS.shardEffectsBytesMax, proposedBytes: 0, isTask: false };
+  const caps = { bytesMax: LIMITS.shardEffectsBytesMax, proposedBytes: 0, isTask: false };
   const refusals = () =>
-    [budget.blockReason(1, "a", 1, room), budget.blockReason(9, "a", 1, room), budget.blockReason(9, "b", 1, room)].map(
+    [budget.blockReason(1, "a", 1, caps), budget.blockReason(9, "a", 1, caps), budget.blockReason(9, "b", 1, caps)].map(
       (text) => /this (\w+)/.exec(text ?? "")?.[1],
     );
   budget.charge(1, "a", 2 * MIB, 0);

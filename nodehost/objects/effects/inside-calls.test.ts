@@ -11,7 +11,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 
-/** The effect returns at once, and leaves its context to the test. So its signal never aborts. */
+/** The effect returns immediately, and leaves its context to the test. So its signal never aborts. */
 function chatOf(run: (context: EffectContext) => unknown) {
   return defineObject("chat", {
     initial: () => ({ words: [] as string[] }),

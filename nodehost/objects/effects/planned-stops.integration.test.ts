@@ -7,7 +7,7 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { readRequeues } from "../run/unsent-requeues.js";
 
 /** Less than a lease, and less than the first backoff. */
-const AT_ONCE_MS = 950;
+const IMMEDIATE_MS = 950;
 
 test("stops of hosts use up no attempt, the number still rises, and a death counts", async () => {
   const jobs = await HeldJobs.open({ attempts: 2 }, "disk");
@@ -16,7 +16,7 @@ test("stops of hosts use up no attempt, the number still rises, and a death coun
     const host = jobs.hostOf("a");
     await jobs.stop(host);
     assert.equal(jobs.runs[stops - 1]?.signal.reason.message, "the host or the replica stops");
-    await jobs.begun(stops + 1, AT_ONCE_MS);
+    await jobs.begun(stops + 1, IMMEDIATE_MS);
     await jobs.reopen(host);
   }
   assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [4, 0]);
@@ -84,7 +84,7 @@ test("the attempt of a replica that is removed from its shard is requeued by the
   await jobs.world.until(jobs.cluster.host(runner - 1).drain());
   await jobs.world.run(1_000);
   await jobs.world.until(jobs.cluster.host(runner % 3).syncRequestDeleteReplica(jobs.shardOf("a"), runner, 0));
-  await jobs.begun(2, AT_ONCE_MS);
+  await jobs.begun(2, IMMEDIATE_MS);
   assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [1, 0]);
 });
 

@@ -18,8 +18,8 @@ interface TaskQueue {
 
 /** Decides which effects of the queue may start, for example because a slot is free, and starts them. */
 export interface EffectStarter {
-  hasRoom(effect: string): boolean;
-  objectHasRoom(effect: string, incarnation: number): boolean;
+  hasCapacity(effect: string): boolean;
+  objectHasCapacity(effect: string, incarnation: number): boolean;
   begin(task: EffectTask): void;
 }
 
@@ -73,9 +73,9 @@ export class EffectQueue {
     let round = Array.from(this.#due, ([effect, queues]) => ({ effect, queues, unvisited: queues.values() }));
     while (round.length > 0) {
       round = round.filter(({ effect, queues, unvisited }) => {
-        const queue = turns.hasRoom(effect) ? unvisited.next().value : undefined;
+        const queue = turns.hasCapacity(effect) ? unvisited.next().value : undefined;
         if (queue === undefined) return false;
-        if (!turns.objectHasRoom(effect, queue.incarnation)) return true;
+        if (!turns.objectHasCapacity(effect, queue.incarnation)) return true;
         if (queue.next.length === 0) [queue.next, queue.added] = [queue.added.reverse(), []];
         const task = queue.next.pop();
         this.#dueCount -= 1;

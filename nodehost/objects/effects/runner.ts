@@ -401,7 +401,7 @@ export class EffectRunner {
       const turns = this.#turns;
       for (const task of this.#parts.called()) {
         const effect = qualifiedEffectName(task);
-        if (turns.hasRoom(effect) && turns.objectHasRoom(effect, task.incarnation)) turns.begin(task);
+        if (turns.hasCapacity(effect) && turns.objectHasCapacity(effect, task.incarnation)) turns.begin(task);
       }
       queue.serve(now, turns);
     }
@@ -495,12 +495,12 @@ export class EffectRunner {
   }
 
   readonly #turns: EffectStarter = {
-    hasRoom: (effect) =>
+    hasCapacity: (effect) =>
       !this.#isStopping &&
       this.#reports.length < REPORTS_MAX &&
       this.#host.hasSlot(effect, this.#concurrency.get(effect)) &&
       !this.#replica.machine.tasks.effectBudget.isCongested(effect),
-    objectHasRoom: (effect, incarnation) =>
+    objectHasCapacity: (effect, incarnation) =>
       (this.#slots.get(`${incarnation} ${effect}`) ?? 0) < this.#host.objectMax &&
       !this.#replica.machine.tasks.effectBudget.isCongested(incarnation),
     begin: ({ id, attempts, failures }) => {

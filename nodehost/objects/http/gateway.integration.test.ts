@@ -26,7 +26,7 @@ import {
   serveObjects,
 } from "../../objects.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WATCH = { headers: { accept: "text/event-stream" } };
 const LATIN_1 = { headers: { "content-type": "application/json; charset=latin1" } };
 const tokenOf = (name: string): string => name.padEnd(32, "x");
@@ -90,13 +90,15 @@ async function open(t: TestContext) {
     [0, 1].map((i) => deployment.openHost(i, objectApp("bank", [Account, Room]), options)),
   );
   for (const host of hosts) objectCalls(host, { commandLimitMs: 0 });
-  const servers = await Promise.all(hosts.map((host) => serveObjects(host, { address: "127.0.0.1:0", ...PATIENT })));
+  const servers = await Promise.all(
+    hosts.map((host) => serveObjects(host, { address: "127.0.0.1:0", ...LONG_TIMEOUT })),
+  );
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => Promise.all([masters, ...servers].map((one) => one.close())));
   await eventually("the keyspace is accepted", () =>
-    masters.createKeyspace("main", { app: "bank", shards: 2, voters: 1, ...PATIENT }),
+    masters.createKeyspace("main", { app: "bank", shards: 2, voters: 1, ...LONG_TIMEOUT }),
   );
-  await masters.waitForKeyspace("main", PATIENT);
+  await masters.waitForKeyspace("main", LONG_TIMEOUT);
   let turn = 0;
   /** The hosts take turns, and only one of them has the object. */
   const send = async (
@@ -127,7 +129,7 @@ async function open(t: TestContext) {
     const response = await send(...args);
     return `${response.statusCode} ${JSON.stringify(await json(response))}`;
   };
-  for (const { apiAddress } of hosts) (await connect(apiAddress, { tls: options.mutualTls, ...PATIENT })).close();
+  for (const { apiAddress } of hosts) (await connect(apiAddress, { tls: options.mutualTls, ...LONG_TIMEOUT })).close();
   return { ca, tokenFile, hosts, servers, send, call };
 }
 
@@ -179,7 +181,7 @@ async function findAndFollow(t: TestContext, { call, send, ca, hosts }: Opened):
     const client = await connect(hosts[0]?.apiAddress ?? "", {
       tls: { caFile: ca.caFile },
       token: tokenOf(name),
-      ...PATIENT,
+      ...LONG_TIMEOUT,
     });
     t.after(() => client.close());
     return client;
@@ -345,7 +347,7 @@ async function headers({ send }: Opened): Promise<void> {
 
 async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
   const access = { tls: { caFile: ca.caFile }, token: tokenOf("eve") };
-  const drumline = await connect(hosts[0]?.apiAddress ?? "", { ...access, ...PATIENT });
+  const drumline = await connect(hosts[0]?.apiAddress ?? "", { ...access, ...LONG_TIMEOUT });
   t.after(() => drumline.close());
   await assert.rejects(drumline.keys("account").next(), { code: "DL_ERR_NOT_AUTHORIZED" });
   await assert.rejects(drumline.export("account").next(), /export of objects needs role admin/);
@@ -362,13 +364,13 @@ async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
     const client = new HostClient(host.apiAddress, access);
     t.after(() => client.close());
     const isHere = host.machineOf(1) !== undefined;
-    await assert.rejects(client.propose(1, "bytes", PATIENT), /holds objects/);
-    await assert.rejects(client.proposeBatch(1, ["bytes"], PATIENT), /holds objects/);
-    await assert.rejects(client.watch(1, encodeWatchQuery(asAlice), PATIENT).next(), /to eve/);
+    await assert.rejects(client.propose(1, "bytes", LONG_TIMEOUT), /holds objects/);
+    await assert.rejects(client.proposeBatch(1, ["bytes"], LONG_TIMEOUT), /holds objects/);
+    await assert.rejects(client.watch(1, encodeWatchQuery(asAlice), LONG_TIMEOUT).next(), /to eve/);
     if (!isHere) continue;
-    await assert.rejects(client.callObject(asAlice, PATIENT), /to eve/);
+    await assert.rejects(client.callObject(asAlice, LONG_TIMEOUT), /to eve/);
     await assert.rejects(
-      client.queryRaftLog(1, { firstIndex: 1, lastIndex: 2 }, PATIENT),
+      client.queryRaftLog(1, { firstIndex: 1, lastIndex: 2 }, LONG_TIMEOUT),
       /log of objects needs role admin/,
     );
   }

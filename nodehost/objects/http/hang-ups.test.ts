@@ -70,7 +70,7 @@ test("a shard that has become fast again forgets the timeout", async () => {
 
 for (const [who, waitsMs, error] of [
   ["callers that send and close", times(20, 5), undefined],
-  ["a minority of impatient callers", times(10, 3_000, undefined, undefined), undefined],
+  ["a minority of callers with short timeouts", times(10, 3_000, undefined, undefined), undefined],
   ["hang-ups during an outage", times(20, 3_000), new OpError("DL_ERR_NOT_LEADER")],
 ] as const) {
   test(`${who} do not shorten the timeout`, async () => {

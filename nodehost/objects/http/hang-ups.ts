@@ -21,7 +21,7 @@ const FORGET_MS = 5_000;
 /** A timeout is inferred only after this many callers have disconnected, over at least this much time. */
 const SUSTAINED = { hangUps: 5, ms: 1_000 };
 /**
- * How long an inferred timeout is used. It must expire, because the callers may have become more patient. Such a change
+ * How long an inferred timeout is used. It must expire, because callers may have raised their timeouts. Such a change
  * cannot be observed while the timeout applies, because calls then end before their callers would disconnect.
  */
 const LEARNED_MS = 60_000;
@@ -31,7 +31,7 @@ const LEARNED_MS = 60_000;
  */
 const WAIT_SHARE = 0.9;
 /**
- * The lower bound of an inferred timeout. A shorter one would fail the calls of patient callers on an ordinary slow
+ * The lower bound of an inferred timeout. A shorter one would fail calls with long timeouts on an ordinary slow
  * commit.
  */
 const TIMEOUT_MIN_MS = 750;
@@ -58,11 +58,11 @@ class SlowShard {
   /** The open calls whose callers have hung up. */
   readonly abandoned = new Set<AbortController>();
   /**
-   * How long each caller that hung up since `#sinceMs` had waited. `#patientCallers` counts the callers that waited for
+   * How long each caller that hung up since `#sinceMs` had waited. `#longWaiters` counts the callers that waited for
    * a slow answer in that time.
    */
   #waitsMs: number[] = [];
-  #patientCallers = 0;
+  #longWaiters = 0;
   #sinceMs: TimeMs = 0;
   #learned: { readonly timeoutMs: number; readonly untilMs: TimeMs } | undefined;
 
@@ -73,10 +73,10 @@ class SlowShard {
   }
 
   onAnswerInTime(): void {
-    this.#patientCallers += 1;
-    // A few impatient callers must not shorten the timeout of the others. So discard the recorded hang-ups once the
+    this.#longWaiters += 1;
+    // A few early hang-ups must not shorten the timeout of the others. So discard the recorded hang-ups once the
     // callers that waited for their answer outnumber them.
-    if (this.#patientCallers > this.#waitsMs.length) this.#restart();
+    if (this.#longWaiters > this.#waitsMs.length) this.#restart();
   }
 
   onAnswerAfterHangUp(waitedMs: number, nowMs: TimeMs): void {
@@ -92,7 +92,7 @@ class SlowShard {
 
   #restart(): void {
     this.#waitsMs = [];
-    this.#patientCallers = 0;
+    this.#longWaiters = 0;
   }
 }
 

@@ -15,7 +15,7 @@ import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveOb
 import { targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WATCH = { headers: { accept: "text/event-stream" } };
 const JSON_POST = { method: "POST", headers: { "content-type": "application/json" } };
 
@@ -38,11 +38,11 @@ async function open(t: TestContext) {
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => masters.close());
   await eventually("the keyspace is accepted", () =>
-    masters.createKeyspace("main", { app: "wiki", shards: 1, voters: 1, ...PATIENT }),
+    masters.createKeyspace("main", { app: "wiki", shards: 1, voters: 1, ...LONG_TIMEOUT }),
   );
-  await masters.waitForKeyspace("main", PATIENT);
+  await masters.waitForKeyspace("main", LONG_TIMEOUT);
   const serve = async (options: Partial<ServeObjectsOptions> = {}, on = host) => {
-    const server = await serveObjects(on, { address: "127.0.0.1:0", ...PATIENT, ...options });
+    const server = await serveObjects(on, { address: "127.0.0.1:0", ...LONG_TIMEOUT, ...options });
     t.after(() => server.close());
     const send = async (path: string, given: RequestOptions = {}): Promise<IncomingMessage> => {
       const sent = request(`http://${server.address}`, { path: `/main/page/${path}`, agent: false, ...given });

@@ -107,7 +107,7 @@ test("a shard that is away refuses only the callers that send to it, and status 
   assert.deepEqual(await read("2"), { count: sent, inOrder: true });
 });
 
-test("a relay without room waits: nothing fails, nothing overtakes, and its neighbours go on", async () => {
+test("a relay without capacity waits: nothing fails, nothing overtakes, and its neighbours continue", async () => {
   const { shards, read, flood, reaches } = open();
   shards.away.add(3);
   const [sent, refusal] = await flood("1", () => ["2relay", "3"]);
@@ -121,7 +121,7 @@ test("a relay without room waits: nothing fails, nothing overtakes, and its neig
   assert.deepEqual(await read("3"), { count: sent, inOrder: true });
 });
 
-longTest("a message that sends itself twice stops at a bound, and the rest of its shard goes on", async () => {
+longTest("a message that sends itself twice stops at a bound, and the rest of its shard continues", async () => {
   const { shards, reaches } = open();
   await shards.call("1bomb", "double", [LARGE]);
   await shards.world.run(20_000);

@@ -146,7 +146,7 @@ test("follow passes authorize, and refuses other collections and wrong options",
   await assert.rejects(shards.operate(1, "follow", page, { caller: "eve" }), { code: "DL_ERR_NOT_AUTHORIZED" });
 });
 
-test("the rows of a removed object are invisible at once, and are freed in slices, also after a restart", async () => {
+test("a removed object's rows are invisible immediately, and are freed in slices, also after a restart", async () => {
   const shards = new ObjectShards([Room]);
   await shards.call("a", "fill", [20_000, 1]);
   await shards.call("a", "close");

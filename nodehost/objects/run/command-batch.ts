@@ -151,12 +151,12 @@ export class CommandBatch implements MethodTarget {
 
   startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
     const { effectBudget } = this.machine.tasks;
-    const room = { bytesMax: this.#budgets.bytesMax("effects"), proposedBytes: this.#budgets.proposedBytes, isTask };
+    const limits = { bytesMax: this.#budgets.bytesMax("effects"), proposedBytes: this.#budgets.proposedBytes, isTask };
     const reason = effectBudget.blockReason(
       this.incarnation,
       qualifiedEffectName(effect),
       this.#startedBytes + bytes,
-      room,
+      limits,
     );
     return reason && reason + heapHint(this.#budgets, "effects");
   }
@@ -331,7 +331,7 @@ export function runTask(
   task: Task,
   batch: CommandBatch,
   parts: TaskRunDeps,
-  untilRoom?: Backpressure,
+  untilSpace?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
   const newer = taskVersionBlockReason(batch.machine, task, batch.stored);
@@ -346,8 +346,8 @@ export function runTask(
     courier.blockReason(message, message === reply ? SenderKind.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
-  if (untilRoom !== undefined && conditionBlocks("full", activityOfTask(task)) && !batch.onlyDeletes(result))
-    return untilRoom;
+  if (untilSpace !== undefined && conditionBlocks("full", activityOfTask(task)) && !batch.onlyDeletes(result))
+    return untilSpace;
   const answer = batch.keep(result);
   const { id, key, failures } = task;
   const { machine, now } = batch;

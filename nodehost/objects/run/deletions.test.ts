@@ -1,4 +1,4 @@
-/** What a shard does while its disk has room only for deletions. */
+/** What a shard does while its disk has space only for deletions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ValueReader } from "../../../shared/objects/value.js";
@@ -76,7 +76,7 @@ test("commands that only delete pass, also among others in one batch, and the ot
   assert.equal(shards.machine().counts().size, 0);
 });
 
-test("an alarm that adds waits for room, and holds up no expiry", async () => {
+test("an alarm that adds waits for free space, and holds up no expiry", async () => {
   const shards = new ObjectShards([Log]);
   await shards.call("a", "wake");
   await shards.call("b", "add", [50]);

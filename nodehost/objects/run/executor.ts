@@ -626,7 +626,7 @@ export class Executor {
   readonly #sendBlockReason = (message: Envelope): string | undefined =>
     this.#courier.blockReason(message, SenderKind.Caller);
 
-  readonly #untilRoom: Backpressure = () =>
+  readonly #untilSpace: Backpressure = () =>
     this.#replica.capacity.accepts() === "all" ? undefined : this.#replica.capacity.refuse().message;
 
   readonly #untilAccepted: Backpressure = () =>
@@ -634,8 +634,8 @@ export class Executor {
 
   /** Runs a task, and returns its answer, or undefined if the task must wait for capacity. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
-    const untilRoom = this.#accepts === "all" ? undefined : this.#untilRoom;
-    const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilRoom);
+    const untilSpace = this.#accepts === "all" ? undefined : this.#untilSpace;
+    const ended = this.#accepts === "nothing" ? this.#untilAccepted : runTask(task, batch, this.#parts, untilSpace);
     if (typeof ended !== "function") return ended;
     this.#blocked.set(task, ended);
     return undefined;

@@ -7,7 +7,7 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
 import { commit, type ReplicaPort } from "./replica-port.js";
 
-test("commands are refused before they run, and run again once the log has room", async () => {
+test("commands are refused before they run, and run again once the log has free space", async () => {
   let runs = 0;
   const Counter = defineObject("counter", {
     initial: () => ({ count: 0 }),
@@ -27,7 +27,7 @@ test("commands are refused before they run, and run again once the log has room"
   assert.equal(await shards.call("a", "add", []), 2);
 });
 
-test("commands wait for room among the writes under way, in their order and within their timeout", async () => {
+test("commands wait for capacity among the writes in flight, in their order and within their timeout", async () => {
   const List = defineObject("list", {
     initial: () => ({ items: [] as number[] }),
     commands: { add: ({ state }, item: number) => state.items.push(item) },
@@ -44,7 +44,7 @@ test("commands wait for room among the writes under way, in their order and with
   assert.equal(shards.resume?.(), false);
 });
 
-test("a large entry of another kind is refused while there is no room, and a small one passes", async () => {
+test("a large entry of another kind is refused while there is no capacity, and a small one passes", async () => {
   const propose: ReplicaPort["propose"] = (_entry, _timeoutMs, settled) =>
     settled({ code: "completed", index: 1, result: { value: 0 } });
   const replica = { capacity: { ...UNLIMITED_CAPACITY, hasRoom: () => false }, propose } as unknown as ReplicaPort;

@@ -74,7 +74,7 @@ function open(heapBytes: number) {
   return { shards, heap, used, flood, keyed, begin };
 }
 
-test("effects that fill the host are refused by object, then by name, and other work goes on", async () => {
+test("effects that fill the host are refused by object, then by name, and other work continues", async () => {
   const { shards, used, flood } = open(32 * MIB);
   assert.match(await flood((n) => shards.call(`${1 + (n % 4)}`, "begin", ["hang", 100])), /this object .* heap/);
   assert.ok(used("effects") > 11 * MIB && used("effects") < 13 * MIB, `${used("effects")}`);

@@ -114,7 +114,7 @@ test("find checks its options and authorize, and fails only for hits that it rea
   }
 });
 
-test("a new index is filled in the background while objects change, and goes on after a restart", async () => {
+test("a new index is filled in the background while objects change, and continues after a restart", async () => {
   const shards = new ObjectShards([defineObject("order", methods)]);
   shards.level = 2;
   await importMany(shards, 5_000);

@@ -43,9 +43,9 @@ function plans(level = 4) {
     },
     effects: {
       charge: {
-        run: async ({ id }, _goesOn: boolean) => void seen.push(id),
-        done({ start }, _, goesOn) {
-          if (goesOn) start("charge", false);
+        run: async ({ id }, _continues: boolean) => void seen.push(id),
+        done({ start }, _, continues) {
+          if (continues) start("charge", false);
         },
       },
     },

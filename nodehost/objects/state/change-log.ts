@@ -37,7 +37,7 @@ import type { Task } from "./task-store.js";
 export const CHANGES = "changes";
 
 /** Segment size and trimming limits. All replicas must apply an entry alike, so these must never change. */
-const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedAtOnce: 2048 };
+const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedPerStep: 2048 };
 const ITEM_KEYS_MAX = 64;
 
 /** The kinds of items in the change log. These numbers are stored, so they must not change. */
@@ -245,7 +245,7 @@ export class ChangeLog {
     const keptFrom = this.end - this.bytesMax;
     if (keptFrom <= this.start) return;
     const range = prefixRange(this.keyStart, { from: encodeNumber(this.start + 1), to: encodeNumber(keptFrom) });
-    for (const key of this.#rows.keys(CHANGES, range, SEGMENT.trimmedAtOnce)) {
+    for (const key of this.#rows.keys(CHANGES, range, SEGMENT.trimmedPerStep)) {
       this.#rows.delete(CHANGES, key);
       this.start = decodeNumber(key, this.keyStart.length);
       this.sinceMs = Math.max(this.sinceMs, decodeNumber(key, this.keyStart.length + NUMBER_CHARS));

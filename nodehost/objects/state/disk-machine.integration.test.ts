@@ -134,7 +134,7 @@ test("a snapshot that takes several transactions has the right totals, also afte
   const [memory, directory, crashed] = [new ObjectMachine(1, new Map()), await tempDir(), await tempDir()];
   memory.update(log.slice(0, -5));
   const disk = await opened(t, directory);
-  // It breaks off while a transaction is under way.
+  // It breaks off while a transaction is in flight.
   await assert.rejects(disk.recoverFromSnapshot(snapshotOf(memory, 28), NEVER), /broke off/);
   await disk.recoverFromSnapshot(snapshotOf(memory), NEVER);
   cpSync(directory, crashed, { recursive: true });
@@ -168,18 +168,18 @@ test("a damaged page of a table is an error after a crash, and does not crash th
   await disk.close();
   writeFileSync(join(directory, "in-use"), "");
   const file = join(directory, "data.mdb");
-  const sound = readFileSync(file);
+  const intact = readFileSync(file);
   await verifyLmdbInChildProcess(directory);
   const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
   const keys = [...db.getKeys()];
   await db.close();
   // A page in the middle, with its older copies: a check that reads no record still passes the first or the last one.
   const middle = keys[keys.length >> 1] ?? assert.fail();
-  const pages = Array.from({ length: sound.length / 4096 }, (_, page) => page * 4096);
-  const isLeaf = (at: number): boolean => sound.readUInt16LE(at + 18) === 2;
-  const leaves = pages.filter((at) => isLeaf(at) && sound.subarray(at, at + 4096).includes(middle));
+  const pages = Array.from({ length: intact.length / 4096 }, (_, page) => page * 4096);
+  const isLeaf = (at: number): boolean => intact.readUInt16LE(at + 18) === 2;
+  const leaves = pages.filter((at) => isLeaf(at) && intact.subarray(at, at + 4096).includes(middle));
   for (const byte of [0, 0xff]) {
-    const damaged = Buffer.from(sound);
+    const damaged = Buffer.from(intact);
     for (const at of leaves) damaged.fill(byte, at, at + 4096);
     writeFileSync(file, damaged);
     await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /LMDB damaged/ });

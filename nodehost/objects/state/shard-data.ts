@@ -65,12 +65,12 @@ import { VersionCounts } from "./version-counts.js";
 
 /**
  * Limits on the rows that one entry removes. A sweep of garbage removes at most `SWEPT_ROWS`. A discarded collection is
- * removed immediately if it has at most `ROWS_REMOVED_AT_ONCE` rows, and otherwise becomes garbage. The same number
+ * removed immediately if it has at most `ROWS_REMOVED_INLINE` rows, and otherwise becomes garbage. The same number
  * limits how many timers of a removed object are deleted immediately. All replicas must apply an entry alike, so these
  * must never change.
  */
 const SWEPT_ROWS = 2048;
-const ROWS_REMOVED_AT_ONCE = 16;
+const ROWS_REMOVED_INLINE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
 const VALUES: KeyRange = { from: rangeWithPrefix(INDEX_FAILURE_MARKER).to };
 
@@ -358,7 +358,7 @@ export class ShardData {
       this.#rows.delete("staged", id);
     }
     let left = SWEPT_ROWS;
-    for (const start of this.#rows.keys("garbage", {}, SWEPT_ROWS / ROWS_REMOVED_AT_ONCE)) {
+    for (const start of this.#rows.keys("garbage", {}, SWEPT_ROWS / ROWS_REMOVED_INLINE)) {
       left -= this.#removeRows(this.#rows.get("garbage", start) ?? "", start, left);
       if (left === 0) return;
       this.#rows.delete("garbage", start);
@@ -402,13 +402,13 @@ export class ShardData {
   }
 
   #discard({ id, size }: Rows): void {
-    if (size <= ROWS_REMOVED_AT_ONCE) this.#removeRows("rows", encodeNumber(id), size);
+    if (size <= ROWS_REMOVED_INLINE) this.#removeRows("rows", encodeNumber(id), size);
     else this.#addGarbage("rows", encodeNumber(id));
   }
 
   #end(incarnation: number): void {
     if (incarnation === 0) return;
-    const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
+    const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_INLINE) === ROWS_REMOVED_INLINE;
     if (isLarge) this.#addGarbage(TIMERS, encodeNumber(incarnation));
     this.imports.deleteAsks(incarnation);
     this.#listener.onEnded(incarnation);

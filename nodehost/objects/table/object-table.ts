@@ -4,10 +4,10 @@
  * decoded only when it is used, and stays decoded while it is in a `SlotCache`. It is encoded again when the cache
  * evicts it, or for a view. Small values are packed into shared strings, called pages (pages.ts).
  *
- * The form that a value has outside the cache is its "resting" form. That is normally the encoding. If encoding would
- * save almost no heap, as with a Uint8Array or a long string, the resting form is the tree.
+ * The form that a value has outside the cache is its "stored" form. That is normally the encoding. If encoding would
+ * save almost no heap, as with a Uint8Array or a long string, the stored form is the tree.
  *
- * Invariants: no reader can tell a value's resting form. `footprint` counts each value in its resting form, and the
+ * Invariants: no reader can tell a value's stored form. `footprint` counts each value in its stored form, and the
  * cache counts the additional memory.
  */
 
@@ -108,11 +108,11 @@ class Prefix<Value> {
    * Stores a value outside the cache. If `tree` is given, the value stays decoded in that form. Otherwise its encoding
    * `bytes` is stored, in `pages` if it fits there. Returns true if the value went into the pages.
    */
-  rest(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
+  store(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
     const isPaged = tree === undefined && Pages.fits(key, bytes.length);
     if (isPaged) this.pages.set(key, bytes);
     else this.items.set(key, tree ?? latin1Of(bytes));
-    countResting(this.footprints, tree ?? bytes.length, 1);
+    countStored(this.footprints, tree ?? bytes.length, 1);
     return isPaged;
   }
 }
@@ -133,7 +133,7 @@ class Slot<Value> extends CachedSlot {
   /**
    * What the value contributes to the table's footprint: the length of its encoding, or the size of its decoded tree.
    */
-  resting: number | Footprint = 0;
+  stored: number | Footprint = 0;
   /**
    * The value's `sizeOf` when it was last measured, and by how much that size may change before it is measured again.
    */
@@ -149,12 +149,12 @@ class Slot<Value> extends CachedSlot {
   }
 
   /** Replaces this value's contribution to the table's footprint, and decides when to measure the value again. */
-  count(resting: number | Footprint): void {
+  count(stored: number | Footprint): void {
     const { kind, footprints } = this.prefix;
-    const [before, bytes] = [encodedBytesOf(this.resting), encodedBytesOf(resting)];
-    countResting(footprints, this.resting, -1);
-    countResting(footprints, resting, 1);
-    this.resting = resting;
+    const [before, bytes] = [encodedBytesOf(this.stored), encodedBytesOf(stored)];
+    countStored(footprints, this.stored, -1);
+    countStored(footprints, stored, 1);
+    this.stored = stored;
     this.measuredSize = kind.sizeOf(this.value);
     const step = Math.ceil(REMEASURE.share * bytes);
     const isSteady = Math.abs(bytes - before) < step;
@@ -185,7 +185,7 @@ class Slot<Value> extends CachedSlot {
     const treeBytes = memory.heapBytes + memory.gapBytes;
     if (this.body !== undefined) return SLOT_BYTES + treeBytes + memory.outsideBytes;
     const encodedBytes = kind.encode(this.value).length;
-    const isTree = restsAsTree(treeBytes, encodedBytes);
+    const isTree = isStoredAsTree(treeBytes, encodedBytes);
     this.count(isTree ? { ...memory, encodedBytes } : encodedBytes);
     return SLOT_BYTES + (isTree ? 0 : treeBytes - (this.isPaged ? 0 : stringBytesOf(encodedBytes)));
   }
@@ -198,8 +198,8 @@ class Slot<Value> extends CachedSlot {
       return;
     }
     const bytes = prefix.kind.encode(value);
-    countResting(prefix.footprints, this.resting, -1);
-    const isPaged = prefix.rest(key, bytes, treeOf(prefix.kind, value, bytes.length));
+    countStored(prefix.footprints, this.stored, -1);
+    const isPaged = prefix.store(key, bytes, treeOf(prefix.kind, value, bytes.length));
     if (isPaged) prefix.items.delete(key);
     if (isPaged === wasPaged) return;
     if (wasPaged) prefix.pages.delete(key);
@@ -242,9 +242,9 @@ export class ObjectTable<Value> implements Table<Value> {
     const slot = new Slot(found, key, this.#kind.decode(found.name, key, bytes), item === undefined);
     found.items.set(key, slot);
     slot.body = item ?? "";
-    // The footprint already includes the encoded string. `count` subtracts `resting` before it adds the new size, so
-    // setting `resting` first keeps the string from being counted twice.
-    slot.resting = bytes.length;
+    // The footprint already includes the encoded string. `count` subtracts `stored` before it adds the new size, so
+    // setting `stored` first keeps the string from being counted twice.
+    slot.stored = bytes.length;
     slot.count(bytes.length);
     this.#cache.add(slot, SLOT_BYTES + roughHeapOf(bytes.length));
     return slot.value;
@@ -294,7 +294,7 @@ export class ObjectTable<Value> implements Table<Value> {
       return;
     }
     this.#remove(found, key);
-    found.addKey(key, found.rest(key, bytes, tree));
+    found.addKey(key, found.store(key, bytes, tree));
   }
 
   delete(prefix: string, key: string): boolean {
@@ -363,14 +363,14 @@ export class ObjectTable<Value> implements Table<Value> {
   /** Returns true if the key existed. */
   #remove(prefix: Prefix<Value>, key: string): boolean {
     const item = prefix.items.get(key);
-    const resting = item === undefined ? prefix.pages.get(key)?.length : restingOf(item);
-    if (resting === undefined) return false;
+    const stored = item === undefined ? prefix.pages.get(key)?.length : storedSizeOf(item);
+    if (stored === undefined) return false;
     const isPaged = item === undefined || (item instanceof Slot && item.isPaged);
     if (item instanceof Slot) this.#cache.delete(item);
     if (isPaged) prefix.pages.delete(key);
     prefix.items.delete(key);
     prefix.deleteKey(key, isPaged);
-    countResting(this.#footprints, resting, -1);
+    countStored(this.#footprints, stored, -1);
     return true;
   }
 }
@@ -410,27 +410,27 @@ function entriesOf<Value>({ name: prefix, kind, pages, items }: Prefix<Value>): 
 
 /** Returns the value as a `Tree` if it should stay decoded outside the cache, or undefined if it should be encoded. */
 function treeOf<Value>(kind: ObjectCodec<Value>, value: Value, encodedBytes: number): Tree<Value> | undefined {
-  if (encodedBytes <= SMALL_BYTES || !restsAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
+  if (encodedBytes <= SMALL_BYTES || !isStoredAsTree(kind.leastHeapOf?.(value) ?? 0, encodedBytes)) return undefined;
   const memory = kind.memoryOf(value);
-  const isTree = restsAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
+  const isTree = isStoredAsTree(memory.heapBytes + memory.gapBytes, encodedBytes);
   return isTree ? new Tree(value, { ...memory, encodedBytes }) : undefined;
 }
 
-function restsAsTree(treeBytes: number, encodedBytes: number): boolean {
+function isStoredAsTree(treeBytes: number, encodedBytes: number): boolean {
   return treeBytes < TREE_RATIO_MAX * stringBytesOf(encodedBytes);
 }
 
-function restingOf<Value>(item: Item<Value>): number | Footprint {
-  return typeof item === "string" ? item.length : item instanceof Slot ? item.resting : item;
+function storedSizeOf<Value>(item: Item<Value>): number | Footprint {
+  return typeof item === "string" ? item.length : item instanceof Slot ? item.stored : item;
 }
 
-function countResting(footprints: FootprintTotals, resting: number | Footprint, sign: number): void {
-  if (typeof resting === "number") footprints.addString(resting, sign);
-  else footprints.add(resting, sign);
+function countStored(footprints: FootprintTotals, stored: number | Footprint, sign: number): void {
+  if (typeof stored === "number") footprints.addString(stored, sign);
+  else footprints.add(stored, sign);
 }
 
-function encodedBytesOf(resting: number | Footprint): number {
-  return typeof resting === "number" ? resting : resting.encodedBytes;
+function encodedBytesOf(stored: number | Footprint): number {
+  return typeof stored === "number" ? stored : stored.encodedBytes;
 }
 
 function stringBytesOf(length: number): number {

@@ -55,8 +55,8 @@ export class Pages {
 
   /** True if the entry is small enough for a page. Other entries must not be set. */
   static fits(key: string, valueBytes: number): boolean {
-    const room = ENTRY_BYTES_MAX - HEAD_BYTES - valueBytes;
-    return 3 * key.length <= room || nameOf(key).length <= room;
+    const keyBytesMax = ENTRY_BYTES_MAX - HEAD_BYTES - valueBytes;
+    return 3 * key.length <= keyBytesMax || nameOf(key).length <= keyBytesMax;
   }
 
   /** Returns the value of a key. The bytes are valid only until the next call of any method. */

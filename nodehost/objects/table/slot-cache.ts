@@ -126,7 +126,7 @@ export class SlotCache {
     const trial = this.#trial;
     const before = this.bytes;
     const isKept =
-      wasKept || (this.#hasRoom(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
+      wasKept || (this.#hasCapacity(roughBytes) && (this.#takesAny(roughBytes) || this.#wasSeenRecently(slot)));
     if (isKept) this.#kept.push(slot, slot.weigh());
     // `roughBytes` may be far too low, because a few bytes can decode to a large tree. So count at least the average
     // size of the slots in the main cache.
@@ -178,7 +178,7 @@ export class SlotCache {
     }
   }
 
-  #hasRoom(bytes: number): boolean {
+  #hasCapacity(bytes: number): boolean {
     return this.#kept.length < KEPT_SLOTS_MAX && this.#kept.bytes + bytes <= (1 - TRIAL.share) * this.bytesMax;
   }
 
@@ -206,7 +206,7 @@ export class SlotCache {
   #endTrial(slot: CachedSlot): void {
     this.#choice = (this.#choice + GOLDEN_RATIO) % 1;
     const isHot = slot.uses >= (slot.bytes < LARGE_BYTES ? HOT_USES : 1);
-    const isKept = isHot || this.#choice < KEPT_SHARE || (this.#hasRoom(slot.bytes) && this.#takesAny(slot.bytes));
+    const isKept = isHot || this.#choice < KEPT_SHARE || (this.#hasCapacity(slot.bytes) && this.#takesAny(slot.bytes));
     if (!isKept) {
       this.#evict(slot);
       return;

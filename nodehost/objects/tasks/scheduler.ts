@@ -25,7 +25,7 @@ const SLICE_TASKS = 512;
 /** The scheduler sleeps at most this long, because the host's time may be corrected while it waits. */
 const SLEEP_MAX_MS = 1_000;
 /** Interval at which waiting tasks are checked for free capacity. */
-const ROOM_POLL_MS = 100;
+const CAPACITY_POLL_MS = 100;
 /**
  * A task may have crashed other hosts in two cases: it is `OVERDUE_MS` late when a replica becomes the runner, or it is
  * already suspected of a crash. In both cases the task scheduler pauses for `REPORT_MS`. That gives these hosts time to
@@ -146,7 +146,7 @@ export class Scheduler {
     }
     if (!waiting.isEmpty && env.now() >= this.#nextPollMs) {
       this.#putBack(waiting.takeReady(machine.tasks.all), heaps);
-      this.#nextPollMs = env.now() + ROOM_POLL_MS;
+      this.#nextPollMs = env.now() + CAPACITY_POLL_MS;
     }
     const count = this.#singleRuns > 0 ? 1 : SLICE_TASKS;
     const ofExpired = expirer.take({ now, timerMs: this.#timerMs }, count);
@@ -159,7 +159,7 @@ export class Scheduler {
     if (expirer.backlog > 0) return 0;
     const { nextDueMs } = this;
     const sleepMs = nextDueMs === undefined ? undefined : Math.max(0, Math.min(nextDueMs - now, SLEEP_MAX_MS));
-    return waiting.isEmpty && !expirer.isPolling ? sleepMs : Math.min(sleepMs ?? ROOM_POLL_MS, ROOM_POLL_MS);
+    return waiting.isEmpty && !expirer.isPolling ? sleepMs : Math.min(sleepMs ?? CAPACITY_POLL_MS, CAPACITY_POLL_MS);
   }
 
   /**

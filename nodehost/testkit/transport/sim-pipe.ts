@@ -41,7 +41,7 @@ export class PipeEnd implements StreamLink, FrameSink {
   readonly #reader: FrameReader;
   #other: PipeEnd | undefined;
   #arrived: Uint8Array[] = [];
-  #underWayBytes = 0;
+  #inFlightBytes = 0;
   #paused = false;
   #over = false;
 
@@ -61,7 +61,7 @@ export class PipeEnd implements StreamLink, FrameSink {
     const other = this.#other;
     if (this.#over || other === undefined) return true;
     this.#side.core.counters.bytesSent += bytes.length;
-    this.#underWayBytes += bytes.length;
+    this.#inFlightBytes += bytes.length;
     const [from, to] = [this.#side.address, other.#side.address];
     const arrive = (): void => {
       if (this.#over && other.#over) return;
@@ -69,7 +69,7 @@ export class PipeEnd implements StreamLink, FrameSink {
       else this.#break(new OpError("DL_ERR_UNREACHABLE", "the connection broke"));
     };
     this.#line.after(arrive, this.#network.transmitMs(from, to, bytes.length));
-    return this.#underWayBytes <= WINDOW_BYTES;
+    return this.#inFlightBytes <= WINDOW_BYTES;
   }
 
   pause(): void {
@@ -126,9 +126,9 @@ export class PipeEnd implements StreamLink, FrameSink {
   }
 
   #taken(bytes: number): void {
-    const full = this.#underWayBytes > WINDOW_BYTES;
-    this.#underWayBytes -= bytes;
-    if (full && this.#underWayBytes <= WINDOW_BYTES && !this.#over) this.#side.owner.drained();
+    const full = this.#inFlightBytes > WINDOW_BYTES;
+    this.#inFlightBytes -= bytes;
+    if (full && this.#inFlightBytes <= WINDOW_BYTES && !this.#over) this.#side.owner.drained();
   }
 
   #parse(bytes: Uint8Array): void {

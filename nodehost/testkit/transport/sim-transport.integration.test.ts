@@ -87,7 +87,7 @@ test("partitions block one or both directions, and heal", async () => {
   await c.sendUntil(a, b.hostId, () => a.recorder.unreachable.length > 0);
   await c.sendUntil(b, a.hostId, () => a.recorder.received.length > 2);
   assert.equal(b.recorder.received.length, 1, "nothing passes the block");
-  assert.equal(b.recorder.unreachable.length, 0, "the way back is open");
+  assert.equal(b.recorder.unreachable.length, 0, "the reverse direction is open");
   harness.network.partition([a.address], [b.address]);
   await c.sendUntil(b, a.hostId, () => b.recorder.unreachable.length > 0);
   harness.network.heal();

@@ -38,7 +38,7 @@ function endless(): Promise<void> {
 
 export function registerSnapshotTests(clusterTest: ClusterTest): void {
   registerTransferTests(clusterTest);
-  registerGoingOnTests(clusterTest);
+  registerResumeTests(clusterTest);
   registerBreakTests(clusterTest);
   registerEndTests(clusterTest);
   registerBoundTests(clusterTest);
@@ -110,7 +110,7 @@ function registerTransferTests(clusterTest: ClusterTest): void {
   });
 }
 
-function registerGoingOnTests(clusterTest: ClusterTest): void {
+function registerResumeTests(clusterTest: ClusterTest): void {
   const whole = new Uint8Array(700_001).map((_, i) => (i * 7) & 0xff);
   const header = { ...sampleHeader, snapshot: { ...sampleHeader.snapshot, sizeBytes: whole.length } };
   /** Returns the bytes that the receiver got, and the offsets that the sender was asked for. */
@@ -131,7 +131,7 @@ function registerGoingOnTests(clusterTest: ClusterTest): void {
     return { asked, got: Buffer.concat(parts) };
   };
 
-  clusterTest("a transfer goes on where the receiver says, behind what came before", async (c) => {
+  clusterTest("a transfer continues where the receiver says, behind what came before", async (c) => {
     const { asked, got } = await transfer(c, 300_000);
     assert.deepEqual(asked, [300_000]);
     assert.equal(Buffer.compare(got, whole.subarray(300_000)), 0);
@@ -142,7 +142,7 @@ function registerGoingOnTests(clusterTest: ClusterTest): void {
     assert.deepEqual([asked, got.length], [[whole.length], 0]);
   });
 
-  clusterTest("a stream that can be read only once cannot go on: that is an error, not a gap", async (c) => {
+  clusterTest("a stream that can be read only once cannot continue: that is an error, not a gap", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     b.recorder.store = async (_from, _header, chunks) => {
@@ -290,7 +290,7 @@ function registerBoundTests(clusterTest: ClusterTest): void {
     assert.equal(b.transport.stats().snapshotsReceived, 2);
   });
 
-  clusterTest("P56: messages go on while a snapshot streams", async (c) => {
+  clusterTest("P56: messages continue while a snapshot streams", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     const release = gate();

@@ -40,7 +40,7 @@ test("one shard gets half of the window; the other half stays free", () => {
   assert.equal(names().length, 4);
   assert.equal(queue.waiting, 16);
   add(2, 3);
-  assert.deepEqual(names(), ["2.0", "2.1", "2.2"], "at once: the host may have nothing to answer");
+  assert.deepEqual(names(), ["2.0", "2.1", "2.2"], "immediately: the host may have nothing to answer");
   queue.answered(stuck[0] as Call);
   queue.grant(8, 1_000, 0);
   assert.deepEqual(names(), ["1.4"]);
@@ -61,7 +61,7 @@ test("large calls of a shard that does not answer leave the bytes of the window 
 test("a batch uses the window of its commands, at most half of it, and releases it", () => {
   const { queue, add, names } = open(8);
   const [batch] = add(1, 2, 1, 3);
-  assert.deepEqual([names().length, queue.open], [2, 4], "one beyond the half, as there was room for a call");
+  assert.deepEqual([names().length, queue.open], [2, 4], "one beyond the half, as there was capacity for a call");
   const [large] = add(2, 2, 1, 1_000);
   assert.deepEqual([names().length, queue.open, queue.waiting], [1, 8, 1]);
   queue.answered(large as Call);

@@ -71,7 +71,7 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
 
 test("a mute stream gets no more calls, and is closed when its open calls have ended", async (t) => {
   const { streams, propose, pass } = openLink(t);
-  const [early, patient] = [propose(1_000), propose(60_000)];
+  const [early, longCall] = [propose(1_000), propose(60_000)];
   await pass(4_200);
   assert.equal((await early).code, "DL_ERR_TIMEOUT");
   void propose(60_000);
@@ -81,7 +81,7 @@ test("a mute stream gets no more calls, and is closed when its open calls have e
     [false, false],
   );
   streams[0]?.push({ ...GREETING, answers: [{ id: 2, propose: { value: 7 } }] });
-  assert.equal((await patient).propose.value, 7);
+  assert.equal((await longCall).propose.value, 7);
   await pass(100);
   assert.equal(streams[0]?.destroyed, true);
 });
@@ -126,7 +126,7 @@ for (const [what, accepts, expected] of [
   ["a frozen process", true, "timeout at 12000"],
   ["a machine that is gone", false, "timeout at 2000"],
 ] as const) {
-  test(`a patient read on ${what} ends with a ${expected} ms`, async (t) => {
+  test(`a read with a long timeout on ${what} ends with a ${expected} ms`, async (t) => {
     const { attempt, pass } = openLink(t, { answersPings: false, accepts });
     const end = attempt({ read: {} }, 60_000);
     await pass(13_000);

@@ -20,7 +20,7 @@ test("the fastest recent call limits the wait", () => {
   assert.deepEqual([after().waitMs(1, 99), after(80).waitMs(1, 99), after(80, 0.4, 80).waitMs(1, 99)], [0, 10, 0]);
   const gathering = after(80);
   gathering.onAnswer(0.4);
-  assert.equal(gathering.waitMs(1, 99), 0, "a quick call counts at once");
+  assert.equal(gathering.waitMs(1, 99), 0, "a quick call counts immediately");
   gathering.tick(0);
   gathering.tick(0);
   assert.equal(gathering.waitMs(1, 99), 0, "a period without answers tells nothing");

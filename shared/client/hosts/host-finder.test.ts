@@ -13,7 +13,7 @@ import { OpError } from "../../errors.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 import { HostFinder } from "./host-finder.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 /** What each address answers: a deployment, or 0 for none. "down" fails immediately, and "silent" never answers. */
 type World = Record<string, number | "down" | "silent">;
@@ -85,9 +85,9 @@ async function openHost(t: TestContext, deploymentId: number, apiAddress = "127.
 
 test("seeds of two deployments are refused, but not a host that may still adopt one", async (t) => {
   const [own, stranger, unused] = await Promise.all([openHost(t, 7), openHost(t, 9), openHost(t, 1)]);
-  const opening = ShardRegistry.open([own.apiAddress, stranger.apiAddress], {}, PATIENT);
+  const opening = ShardRegistry.open([own.apiAddress, stranger.apiAddress], {}, LONG_TIMEOUT);
   await assert.rejects(opening, { code: "DL_ERR_DEPLOYMENT_MISMATCH", message: /deployment 7.*9|deployment 9.*7/ });
-  (await ShardRegistry.open([own.apiAddress, unused.apiAddress], {}, PATIENT)).close();
+  (await ShardRegistry.open([own.apiAddress, unused.apiAddress], {}, LONG_TIMEOUT)).close();
 });
 
 test("a host of another deployment at a replica's address gets no write from a running client", async (t) => {
@@ -99,7 +99,7 @@ test("a host of another deployment at a replica's address gets no write from a r
   const stranger = await Hosts.open(t, 1, { apiAddress, deploymentId: 9 });
   await stranger.startKv(1);
   await stranger.put(0, "a", "own");
-  const write = shards.host(world.front(0).address).propose(SHARD, kvPut("a", "lost"), PATIENT);
+  const write = shards.host(world.front(0).address).propose(SHARD, kvPut("a", "lost"), LONG_TIMEOUT);
   await assert.rejects(write, { code: "DL_ERR_DEPLOYMENT_MISMATCH", outcome: "rejected" });
   await assert.rejects(shards.propose(SHARD, kvPut("a", "lost"), { timeoutMs: 300 }));
   assert.equal(await stranger.get(0, "a"), "own");
@@ -112,7 +112,7 @@ test("after a restore the client moves with a warning, forgets the old shards, a
   const shards = new ShardClient(registry);
   t.after(() => shards.close());
   const ended = { code: "DL_ERR_DEPLOYMENT_MISMATCH", outcome: "unknown" };
-  const open = [shards.propose(SHARD, "x", PATIENT), shards.watch(SHARD, "x", PATIENT).next()];
+  const open = [shards.propose(SHARD, "x", LONG_TIMEOUT), shards.watch(SHARD, "x", LONG_TIMEOUT).next()];
   const rejections = open.map((call) => assert.rejects(call, ended));
   const { apiAddress } = world.outsider;
   await Promise.all([world.outsider.close(), world.hosts.close()]);
@@ -120,5 +120,5 @@ test("after a restore the client moves with a warning, forgets the old shards, a
   await Promise.all(rejections);
   assert.equal(registry.shards.size, 0);
   assert.match(String(warnings.mock.calls.at(-1)?.arguments[0]), /moves to another deployment/);
-  await eventually("the new deployment answers", () => shards.host(apiAddress).info(PATIENT));
+  await eventually("the new deployment answers", () => shards.host(apiAddress).info(LONG_TIMEOUT));
 });

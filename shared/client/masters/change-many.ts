@@ -27,7 +27,7 @@ export interface ChangedShard {
   readonly plan: readonly string[];
 }
 
-const AT_ONCE = 8;
+const CONCURRENCY = 8;
 
 /**
  * Applies `request` to every selected shard. The fields `shardId` and `revision` of the request are ignored. Throws
@@ -46,11 +46,11 @@ export async function changeShards(
   }
   const shards = await selectedShards(ask, selection);
   if (shards.length === 0) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(selection)}`);
-  const looked = await inTurns(shards, ({ shardId, name }) =>
+  const checked = await inTurns(shards, ({ shardId, name }) =>
     changeOne(ask, { ...request, shardId, dryRun: true }, name),
   );
-  const against = looked.flatMap(({ shardId, against: why }) => (why === "" ? [] : [`shard ${shardId}: ${why}`]));
-  if (request.dryRun === true) return looked;
+  const against = checked.flatMap(({ shardId, against: why }) => (why === "" ? [] : [`shard ${shardId}: ${why}`]));
+  if (request.dryRun === true) return checked;
   if (against.length > 0 && request.force !== true) {
     const more = against.length > 5 ? `; and ${against.length - 5} more` : "";
     throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against.slice(0, 5).join("; ")}${more}`);
@@ -91,8 +91,8 @@ async function changeOne(ask: MastersCaller, request: drumline.v1.UpdateShardReq
 
 async function inTurns<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<R[]> {
   const results: R[] = [];
-  for (let at = 0; at < items.length; at += AT_ONCE) {
-    results.push(...(await Promise.all(items.slice(at, at + AT_ONCE).map(work))));
+  for (let at = 0; at < items.length; at += CONCURRENCY) {
+    results.push(...(await Promise.all(items.slice(at, at + CONCURRENCY).map(work))));
   }
   return results;
 }

@@ -162,7 +162,7 @@ export class BackupCalls {
   }
 
   async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.order);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.admin);
     return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...auditAndDryRunFields(options) })).plan;
   }
 
@@ -186,17 +186,17 @@ export class BackupCalls {
    * @internal
    */
   async restoreCopy(
-    order: KeyspaceRestoreRequest,
+    restore: KeyspaceRestoreRequest,
     options: OrderOptions & { readonly finish?: boolean },
   ): Promise<{ readonly shards: readonly RestoringShard[]; readonly finished: boolean }> {
-    const { firstSlots = [] } = order;
+    const { firstSlots = [] } = restore;
     // Masters before 0.4 would ignore `firstSlots` and make equal ranges. Sending `shards: 0` makes them reject the
     // request instead.
-    const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : order.shards };
+    const ranges = { firstSlots: [...firstSlots], shards: firstSlots.length > 0 ? 0 : restore.shards };
     const request = {
-      ...order,
+      ...restore,
       ...ranges,
-      placement: [...order.placement],
+      placement: [...restore.placement],
       finish: options.finish === true,
       ...auditAndDryRunFields(options),
     };

@@ -695,7 +695,7 @@ export class MasterClient {
 
   async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
     const request = { action, raftAddress, ...auditAndDryRunFields(options) };
-    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.order)(MASTER_SERVICE.changeMasters, request);
+    const reply = await this.#link.change(options, MASTER_OPTION_NAMES.admin)(MASTER_SERVICE.changeMasters, request);
     return pick(reply, "replicaId", "changed", "plan");
   }
 

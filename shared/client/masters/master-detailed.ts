@@ -128,7 +128,7 @@ export class DetailedMasterCalls {
 
   /** Deletes a shard. `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
-    const ask = this.#link.change(options, MASTER_OPTION_NAMES.order);
+    const ask = this.#link.change(options, MASTER_OPTION_NAMES.admin);
     const shardId = await resolveShardRef(ask, shard);
     const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...auditAndDryRunFields(options) });
     return { shardId, deleted, plan };
@@ -152,7 +152,7 @@ export class DetailedMasterCalls {
     host: string,
     options?: OrderOptions & WaitOptions<Readonly<{ shardId: ShardId; replicaId: number }>>,
   ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
-    this.#link.change(options, { ...MASTER_OPTION_NAMES.order, ...MASTER_OPTION_NAMES.wait });
+    this.#link.change(options, { ...MASTER_OPTION_NAMES.admin, ...MASTER_OPTION_NAMES.wait });
     const ask = this.#link.ask(pollCallOptions(options));
     const [hostId = ""] = await hostIdsOf(ask, [host]);
     const shardId = await resolveShardRef(ask, shard);

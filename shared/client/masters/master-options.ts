@@ -13,9 +13,9 @@ type AnyNames = Readonly<Record<string, true>>;
 
 const MEMBERS: OptionNames<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
 const AUDIT: OptionNames<Client.AuditOptions> = { ...CALL_OPTIONS, reason: true, by: true };
-const ORDER: OptionNames<Client.OrderOptions> = { ...AUDIT, dryRun: true };
+const ADMIN: OptionNames<Client.OrderOptions> = { ...AUDIT, dryRun: true };
 const WAIT: OptionNames<Client.WaitOptions<never>> = { ...CALL_OPTIONS, onProgress: true, failFast: true };
-const FORCED: OptionNames<Client.HostOrderOptions> = { ...ORDER, force: true };
+const FORCED: OptionNames<Client.HostOrderOptions> = { ...ADMIN, force: true };
 const CREATE = { ...CALL_OPTIONS, ...MEMBERS, app: true } as const;
 const SELECTION: OptionNames<ShardSelection> = { named: true, app: true, place: true };
 
@@ -24,11 +24,11 @@ export const MASTER_OPTION_NAMES = {
   call: CALL_OPTIONS,
   wait: WAIT,
   audit: AUDIT,
-  order: ORDER,
+  admin: ADMIN,
   members: MEMBERS,
   hosts: FORCED,
   maintenance: { ...FORCED, forMs: true },
-  setting: { ...ORDER, reset: true } satisfies OptionNames<Client.SettingOptions>,
+  setting: { ...ADMIN, reset: true } satisfies OptionNames<Client.SettingOptions>,
   createShard: { ...CREATE, name: true, key: true } satisfies OptionNames<Client.CreateShardOptions>,
   createKeyspace: {
     ...CREATE,
@@ -38,12 +38,12 @@ export const MASTER_OPTION_NAMES = {
   } satisfies OptionNames<Client.CreateKeyspaceOptions>,
   changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies OptionNames<Client.ChangeShardOptions>,
   moveReplica: { ...FORCED, from: true, to: true } satisfies OptionNames<Client.MoveReplicaOptions>,
-  restore: { ...ORDER, from: true, shards: true } satisfies OptionNames<Client.RestoreShardsOptions>,
-  recover: { ...ORDER, shards: true, giveUp: true, planHash: true } satisfies OptionNames<Client.RecoverShardsOptions>,
-  confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies OptionNames<Client.ConfirmRecoveryOptions>,
+  restore: { ...ADMIN, from: true, shards: true } satisfies OptionNames<Client.RestoreShardsOptions>,
+  recover: { ...ADMIN, shards: true, giveUp: true, planHash: true } satisfies OptionNames<Client.RecoverShardsOptions>,
+  confirm: { ...ADMIN, deploymentId: true, lineage: true } satisfies OptionNames<Client.ConfirmRecoveryOptions>,
   backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies OptionNames<Client.BackupOptions>,
   scrub: { ...AUDIT, ...WAIT, shards: true } satisfies OptionNames<Client.ScrubOptions>,
-  adoptShard: { ...ORDER, name: true },
+  adoptShard: { ...ADMIN, name: true },
   holdShard: { ...AUDIT, forMs: true },
   acknowledge: { ...AUDIT, undo: true },
   cancel: { ...AUDIT, holdMs: true },
@@ -54,8 +54,8 @@ export const MASTER_OPTION_NAMES = {
     shards: true,
     allowPause: true,
   } satisfies OptionNames<Client.ChangeKeyspaceOptions>,
-  splitShard: { ...ORDER, allowPause: true } satisfies OptionNames<Client.SplitShardOptions>,
-  deleteKeyspace: { ...ORDER, deleteShards: true },
+  splitShard: { ...ADMIN, allowPause: true } satisfies OptionNames<Client.SplitShardOptions>,
+  deleteKeyspace: { ...ADMIN, deleteShards: true },
   shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
   operations: { ...CALL_OPTIONS, shard: true, finished: true },
   events: { ...CALL_OPTIONS, after: true },

@@ -8,7 +8,7 @@ import { isOpError } from "../../errors.js";
 import { HostClient } from "../index.js";
 
 const OFFERS = { apiAddress: "127.0.0.1:0", apps: [kvApp()] };
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 function clientsOf(cluster: Hosts, t: { after(call: () => void): void }): HostClient[] {
   return cluster.hosts.map((_, i) => {
@@ -33,16 +33,16 @@ test("a shard is started, grows, moves and shrinks without a line of code on its
   const members = cluster.members(2);
   const config = { shardId: SHARD, snapshotEntries: 0, preVote: false };
   await Promise.all([a, b].map((host, i) => host.startReplica(members, false, "kv", { ...config, replicaId: i + 1 })));
-  await insist(() => a.propose(SHARD, kvPut("k", "1"), PATIENT));
+  await insist(() => a.propose(SHARD, kvPut("k", "1"), LONG_TIMEOUT));
   const target = cluster.host(2).raftAddress;
-  const first = await insist(() => a.requestAddNonVoting(SHARD, 3, target, 0, PATIENT));
-  await c.startReplica(new Map(), true, "kv", { ...config, replicaId: 3 }, PATIENT);
-  const second = await insist(() => a.requestAddReplica(SHARD, 3, target, first, PATIENT));
+  const first = await insist(() => a.requestAddNonVoting(SHARD, 3, target, 0, LONG_TIMEOUT));
+  await c.startReplica(new Map(), true, "kv", { ...config, replicaId: 3 }, LONG_TIMEOUT);
+  const second = await insist(() => a.requestAddReplica(SHARD, 3, target, first, LONG_TIMEOUT));
   assert.ok(second > first);
   assert.match(await errorOf(() => a.requestDeleteReplica(SHARD, 1, first)), /^rejected .*index is/);
-  await insist(() => b.requestDeleteReplica(SHARD, 1, second, PATIENT));
-  assert.deepEqual([...(await insist(() => c.membership(SHARD, PATIENT))).voters.keys()], [2, 3]);
-  await c.stopReplica(SHARD, 3, PATIENT);
+  await insist(() => b.requestDeleteReplica(SHARD, 1, second, LONG_TIMEOUT));
+  assert.deepEqual([...(await insist(() => c.membership(SHARD, LONG_TIMEOUT))).voters.keys()], [2, 3]);
+  await c.stopReplica(SHARD, 3, LONG_TIMEOUT);
   assert.throws(() => cluster.host(2).getShardInfo(SHARD), { code: "DL_ERR_SHARD_NOT_FOUND" });
   await c.startReplica(new Map(), false, "kv", { ...config, replicaId: 3 });
   assert.equal(cluster.host(2).getShardInfo(SHARD).replicaId, 3);
@@ -54,7 +54,7 @@ test("HostClient rejects what NodeHost rejects, with the same messages", async (
   await cluster.startKv(1);
   const host = cluster.host(0);
   const [client] = clientsOf(cluster, t) as [HostClient];
-  await insist(() => client.propose(SHARD, kvPut("k", "1"), PATIENT));
+  await insist(() => client.propose(SHARD, kvPut("k", "1"), LONG_TIMEOUT));
   const at = host.raftAddress;
   const none = new Map();
   const app = kvApp();

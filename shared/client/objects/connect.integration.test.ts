@@ -12,7 +12,7 @@ import { decodeValue, encodeValue } from "../../objects/value.js";
 import { MasterClient } from "../index.js";
 import { connect } from "./index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0 }),
@@ -69,11 +69,11 @@ test("calls of objects reach their shard through any host, and each command is a
   const hosts = [...deployment.hosts.values()].map(({ apiAddress }) => apiAddress);
   await assert.rejects(connect(hosts, { timeoutMs: 1000 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
   await eventually("the keyspace is accepted", () =>
-    masters.createKeyspace("main", { app: "kv", shards: 4, ...PATIENT }),
+    masters.createKeyspace("main", { app: "kv", shards: 4, ...LONG_TIMEOUT }),
   );
-  await masters.waitForKeyspace("main", PATIENT);
+  await masters.waitForKeyspace("main", LONG_TIMEOUT);
 
-  const drumline = await connect(hosts.slice(0, 1).join(","), PATIENT);
+  const drumline = await connect(hosts.slice(0, 1).join(","), LONG_TIMEOUT);
   t.after(() => drumline.close());
   const alice = drumline.object<typeof Account>("account", "alice");
   assert.equal(await alice.deposit(100), 100);
@@ -99,7 +99,7 @@ test("calls of objects reach their shard through any host, and each command is a
   await Promise.all(keys.map((key) => drumline.object<typeof Account>("account", key).deposit(1)));
   assert.equal(new Set(objects.calls.map(({ call }) => call.shardId)).size, 4, "all shards have objects");
   const found: string[] = [];
-  for await (const key of drumline.keys("account", PATIENT)) found.push(key);
+  for await (const key of drumline.keys("account", LONG_TIMEOUT)) found.push(key);
   assert.deepEqual(found.sort(), ["alice", ...keys].sort());
 
   objects.fault = () => {
@@ -118,18 +118,18 @@ test("calls of objects reach their shard through any host, and each command is a
     if (gone.has(objects.calls.at(-1)?.call.shardId ?? 0)) throw new OpError("DL_ERR_SHARD_NOT_FOUND");
   };
   const open = alice.deposit(7);
-  await masters.deleteKeyspace("main", { deleteShards: true, ...PATIENT });
+  await masters.deleteKeyspace("main", { deleteShards: true, ...LONG_TIMEOUT });
   await eventually("the name is taken again", () =>
-    masters.createKeyspace("main", { app: "kv", shards: 1, ...PATIENT }),
+    masters.createKeyspace("main", { app: "kv", shards: 1, ...LONG_TIMEOUT }),
   );
   assert.equal(await open, 7, "an open call finds the shard that has its key now");
 
-  await eventually("the masters remember keyspaces", async () => (await masters.status(PATIENT)).featureLevel >= 4);
-  await masters.createKeyspace("audit", { app: "kv", shards: 1, ...PATIENT });
-  await masters.waitForKeyspace("audit", PATIENT);
+  await eventually("masters remember keyspaces", async () => (await masters.status(LONG_TIMEOUT)).featureLevel >= 4);
+  await masters.createKeyspace("audit", { app: "kv", shards: 1, ...LONG_TIMEOUT });
+  await masters.waitForKeyspace("audit", LONG_TIMEOUT);
   // The host knows both keyspaces once a client has found the second.
-  (await connect(hosts.slice(0, 1), { keyspace: "audit", ...PATIENT })).close();
-  const later = await connect(hosts.slice(0, 1), PATIENT);
+  (await connect(hosts.slice(0, 1), { keyspace: "audit", ...LONG_TIMEOUT })).close();
+  const later = await connect(hosts.slice(0, 1), LONG_TIMEOUT);
   t.after(() => later.close());
   assert.equal(await later.object<typeof Account>("account", "alice").deposit(1), 8, "a new client keeps main");
   drumline.close();

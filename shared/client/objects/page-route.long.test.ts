@@ -79,13 +79,13 @@ test("only the roles web and admin may name callers, and that opens no operation
   t.after(() => shards.close());
   const { shardId = 0 } = (await own.status())[0] ?? {};
   const operation = { shardId, key: "", name: "status", args: encodeValue(undefined, ""), caller: "ann" };
-  const patient = { timeoutMs: HANG_MS };
+  const longTimeout = { timeoutMs: HANG_MS };
   await assert.rejects(
-    shards.callObject({ ...operation, type: BROWSER_TYPE_PREFIX }, patient),
+    shards.callObject({ ...operation, type: BROWSER_TYPE_PREFIX }, longTimeout),
     /needs a caller, and an object/,
   );
   await assert.rejects(
-    shards.callObject({ ...operation, type: "" }, patient),
+    shards.callObject({ ...operation, type: "" }, longTimeout),
     /needs role operate; server has role web/,
   );
   assert.equal(await own.object(Room, "a").count(), 0);

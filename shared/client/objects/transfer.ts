@@ -276,7 +276,7 @@ class Pass {
    * are postponed too.
    */
   readonly #postponed: Page = { entries: [], bytes: 0 };
-  #looksForLosses: boolean;
+  #checksForLosses: boolean;
   readonly #warned = new Set<string>();
   #untold = 0;
   #total = 0;
@@ -311,7 +311,7 @@ class Pass {
     this.#report = new ImportReport(parts.onSkipped);
     this.#rows = new RowImport(parts.operate, parts.writes, this.#warn);
     this.#timers = new TimerImport(parts.operate);
-    this.#looksForLosses = parts.onWarning !== undefined;
+    this.#checksForLosses = parts.onWarning !== undefined;
   }
 
   async run(records: Records): Promise<ImportCounts> {
@@ -327,7 +327,7 @@ class Pass {
       this.#rows.end((what) => this.#objects.has(what));
       this.#timers.end((what) => this.#objects.has(what));
       await this.#flushAll();
-      this.#looksForLosses = false;
+      this.#checksForLosses = false;
       for (const entry of this.#postponed.entries) await this.#add(entry);
       await this.#flushAll();
       await this.#release();
@@ -466,7 +466,7 @@ class Pass {
   }
 
   async #mayHaveLosses(shardId: ShardId, record: EncodedRecord | undefined): Promise<boolean> {
-    if (!this.#looksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
+    if (!this.#checksForLosses || !(this.#parts.replace || hasIfRevision(record))) return false;
     // Consult the shard's cached status first, because asking what each page would delete costs a round trip. Without
     // rows, effects or awaited replies, nothing can be lost. `messages` is checked too, because that count includes the
     // replies that have arrived.

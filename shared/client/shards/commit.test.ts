@@ -6,7 +6,7 @@ import { Hosts, SHARD } from "../../../test/kit/hosts.js";
 import { HANG_MS, insist } from "../../../test/kit/wait.js";
 import { HostClient, ShardClient } from "../index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 test("commit answers before the machine has applied the command; propose waits for it", async (t) => {
   const waiting: (() => void)[] = [];
@@ -32,11 +32,11 @@ test("commit answers before the machine has applied the command; propose waits f
     client.close();
     shards.close();
   });
-  const first = await insist(() => client.commit(SHARD, "1", PATIENT));
-  const applied = client.propose(SHARD, "2", PATIENT);
-  const second = await shards.commit(SHARD, "3", PATIENT);
+  const first = await insist(() => client.commit(SHARD, "1", LONG_TIMEOUT));
+  const applied = client.propose(SHARD, "2", LONG_TIMEOUT);
+  const second = await shards.commit(SHARD, "3", LONG_TIMEOUT);
   assert.ok(second.index > first.index && second.leader?.replicaId === 1);
-  const request = host.propose(noOpSession(SHARD), "4", { ...PATIENT, notifyCommit: true });
+  const request = host.propose(noOpSession(SHARD), "4", { ...LONG_TIMEOUT, notifyCommit: true });
   assert.equal((await request.committed).code, "committed");
   assert.equal(waiting.length, 1, "no command is applied yet");
   isOpen = true;

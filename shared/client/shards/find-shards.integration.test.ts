@@ -13,11 +13,11 @@ import { MASTER_SERVICE } from "../../wire/index.js";
 import { type ReadFrom, ShardClient, ShardRegistry } from "../index.js";
 
 /** On a busy machine elections may take long. */
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const QUERY = encodeKvQuery({ op: "get", key: kvBytes("key") });
 
 async function openRegistry(t: TestContext, addresses: readonly string[]): Promise<ShardRegistry> {
-  const registry = await ShardRegistry.open(addresses, {}, PATIENT);
+  const registry = await ShardRegistry.open(addresses, {}, LONG_TIMEOUT);
   t.after(() => registry.close());
   return registry;
 }
@@ -30,7 +30,7 @@ function clientOf(t: TestContext, registry: ShardRegistry): ShardClient {
 
 /** Reads a linearizable value. The client retries by itself. */
 async function get(client: ShardClient, shardId: number, from?: ReadFrom): Promise<string> {
-  const bytes = await client.read(shardId, QUERY, { ...PATIENT, ...(from === undefined ? {} : { from }) });
+  const bytes = await client.read(shardId, QUERY, { ...LONG_TIMEOUT, ...(from === undefined ? {} : { from }) });
   return Buffer.from(decodeKvAnswer(bytes ?? new Uint8Array([0])).bytes).toString();
 }
 
@@ -56,7 +56,7 @@ test("leaders move, a host dies and is replaced, masters and NATS are gone: the 
   await eventually("the shard is made", () =>
     d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", name: "orders" }),
   );
-  const { shardId } = await early.waitFor({ name: "orders", app: "kv" }, PATIENT);
+  const { shardId } = await early.waitFor({ name: "orders", app: "kv" }, LONG_TIMEOUT);
   assert.deepEqual(early.shardsOf({ name: "customers" }), []);
 
   // This registry follows the host that will be killed, so it must continue with another one.
@@ -64,26 +64,26 @@ test("leaders move, a host dies and is replaced, masters and NATS are gone: the 
   const registry = await openRegistry(t, [d.hosts.get(first)?.apiAddress ?? ""]);
   const client = clientOf(t, registry);
   // Proposals that are lost with a leader are sent again.
-  const session = await client.withSession(shardId, PATIENT);
-  await session.propose(kvPut("key", "1"), PATIENT);
+  const session = await client.withSession(shardId, LONG_TIMEOUT);
+  await session.propose(kvPut("key", "1"), LONG_TIMEOUT);
   for (const from of ["leader", "nearest", "random"] as const) assert.equal(await get(client, shardId, from), "1");
 
   const wasLeader = await eventually("the leader goes elsewhere", async () => {
     const shard = registry.shards.get(shardId);
     const target = shard?.replicas.find(({ replicaId }) => replicaId !== shard.leaderReplicaId);
     const leader = d.hosts.get(await leaderAt(d, registry, shardId));
-    await leader?.syncRequestLeaderTransfer(shardId, target?.replicaId ?? 0, PATIENT);
+    await leader?.syncRequestLeaderTransfer(shardId, target?.replicaId ?? 0, LONG_TIMEOUT);
     return shard?.leaderReplicaId;
   });
   await eventually(
     "the registry knows",
     () => registry.shards.get(shardId)?.leaderReplicaId !== wasLeader || undefined,
   );
-  await session.propose(kvPut("key", "2"), PATIENT);
+  await session.propose(kvPut("key", "2"), LONG_TIMEOUT);
 
   const lostHostId = d.hosts.get(first)?.hostId ?? "";
   await d.closeHost(first);
-  await session.propose(kvPut("key", "3"), PATIENT);
+  await session.propose(kvPut("key", "3"), LONG_TIMEOUT);
   const isReplaced = (hostIds: readonly string[]): true | undefined =>
     (hostIds.length === 3 && !hostIds.includes(lostHostId)) || undefined;
   await eventually(
@@ -101,7 +101,7 @@ test("leaders move, a host dies and is replaced, masters and NATS are gone: the 
   d.broker.down();
   for (const id of [...d.masters.keys()]) await d.closeMaster(id);
   await d.closeHost(await leaderAt(d, registry, shardId));
-  await session.propose(kvPut("key", "4"), PATIENT);
+  await session.propose(kvPut("key", "4"), LONG_TIMEOUT);
   assert.equal(await get(client, shardId), "4");
   // An application that starts now gets what the hosts remember.
   const late = await openRegistry(

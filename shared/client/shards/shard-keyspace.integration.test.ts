@@ -8,7 +8,7 @@ import { kvAppend, kvGet, kvText, readText } from "../../../test/kit/kv-keyspace
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const KEYS = ["queue-17", "", "zwölf 😀", ...Array.from({ length: 20 }, (_, at) => `key ${at}`)];
 
 test("a client without a registry cannot find a keyspace", async () => {
@@ -23,13 +23,13 @@ test("keys find their shards, also after a restore has replaced the shards", asy
     assert.equal(code, 0, `${words}: ${out}${err}`);
     return out;
   };
-  const registry = await ShardRegistry.open([d.hosts.get(0)?.apiAddress ?? ""], {}, PATIENT);
+  const registry = await ShardRegistry.open([d.hosts.get(0)?.apiAddress ?? ""], {}, LONG_TIMEOUT);
   const client = new ShardClient(registry);
   t.after(() => [client, registry].map((open) => open.close()));
 
   await assert.rejects(client.keyspace("tasks", { timeoutMs: 10 }), { code: "DL_ERR_KEYSPACE_NOT_FOUND" });
   await assert.rejects(client.keyspace("tasks", { signal: AbortSignal.abort() }), { code: "DL_ERR_ABORTED" });
-  const opening = client.keyspace("tasks", PATIENT);
+  const opening = client.keyspace("tasks", LONG_TIMEOUT);
   await run("keyspace create tasks --app kv --shards 3 --voters 1");
   const tasks = await opening;
   await assert.rejects(tasks.propose(7 as unknown as string, "x"), { code: "DL_ERR_INVALID_ARGUMENT" });
@@ -42,21 +42,21 @@ test("keys find their shards, also after a restore has replaced the shards", asy
     assert.equal(tasks.shardOf(key), owner?.shardId);
   }
   assert.deepEqual(new Set(KEYS.map((key) => tasks.shardOf(key))), new Set(original));
-  await Promise.all(KEYS.map((key) => tasks.propose(key, kvAppend(`k${key}`, "saved"), PATIENT)));
+  await Promise.all(KEYS.map((key) => tasks.propose(key, kvAppend(`k${key}`, "saved"), LONG_TIMEOUT)));
   for (const key of KEYS) assert.equal(await d.get(tasks.shardOf(key), `k${key}`), "saved");
 
-  const append = (text: string) => tasks.propose("note", kvAppend("note", text), PATIENT);
+  const append = (text: string) => tasks.propose("note", kvAppend("note", text), LONG_TIMEOUT);
   await append("saved");
   await run(`backup create --download ${d.pathOf("backup")}`);
   assert.match(await run(`backup verify ${d.pathOf("backup")}`), /^keyspace tasks: app kv, shards [\d ]+$/m);
-  const watch = tasks.watch("note", kvGet("note"), PATIENT);
+  const watch = tasks.watch("note", kvGet("note"), LONG_TIMEOUT);
   const watched = async (): Promise<string> => kvText((await watch.next()).value?.value);
   assert.equal(await watched(), "saved");
   await append(", mistake");
   assert.equal(await watched(), "saved, mistake");
 
   await run(`restore --from ${d.pathOf("backup")} --keyspace tasks --as earlier`);
-  assert.equal(await readText(await client.keyspace("earlier", PATIENT), "note"), "saved");
+  assert.equal(await readText(await client.keyspace("earlier", LONG_TIMEOUT), "note"), "saved");
   const oldShardId = tasks.shardOf("note");
   await run("keyspace delete tasks --yes");
   await run("keyspace promote earlier --as tasks --yes");
@@ -64,7 +64,7 @@ test("keys find their shards, also after a restore has replaced the shards", asy
   await eventually("all shards are new", () => tasks.shardIds.every((id) => !original.includes(id)) || undefined);
   await append(", restored");
   assert.equal(await watched(), "saved, restored");
-  for (const key of KEYS) assert.equal(kvText(await tasks.read(key, kvGet(`k${key}`), PATIENT)), "saved");
+  for (const key of KEYS) assert.equal(kvText(await tasks.read(key, kvGet(`k${key}`), LONG_TIMEOUT)), "saved");
   assert.equal(await d.get(oldShardId, "note"), "saved, mistake", "the old shard still runs, and gets no more writes");
 
   const ended = assert.rejects(watch.next(), { code: "DL_ERR_CLOSED" });

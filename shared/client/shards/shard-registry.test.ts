@@ -14,11 +14,11 @@ import { type Handlers, NODE_HOST_SERVICE, registryChangeToWire, serve } from ".
 import { ShardClient, ShardRegistry } from "../index.js";
 
 /** On a busy machine elections may take long. */
-const PATIENT = { timeoutMs: 60_000 };
+const LONG_TIMEOUT = { timeoutMs: 60_000 };
 const QUERY = encodeKvQuery({ op: "get", key: kvBytes("key") });
 
 async function openRegistry(t: TestContext, addresses: readonly string[]): Promise<ShardRegistry> {
-  const registry = await ShardRegistry.open(addresses, {}, PATIENT);
+  const registry = await ShardRegistry.open(addresses, {}, LONG_TIMEOUT);
   t.after(() => registry.close());
   return registry;
 }
@@ -89,7 +89,7 @@ test("the reply to a write names the leader, whichever host was asked", async (t
   t.after(() => client.close());
   for (const at of [0, 1, 2]) {
     await eventually("the answer names the leader", async () => {
-      const answer = await client.host(cluster.host(at).apiAddress).propose(SHARD, kvPut("key", "1"), PATIENT);
+      const answer = await client.host(cluster.host(at).apiAddress).propose(SHARD, kvPut("key", "1"), LONG_TIMEOUT);
       return answer.leader?.replicaId === (await cluster.leader()) + 1 || undefined;
     });
   }
@@ -107,7 +107,7 @@ test("opening fails with a typed error and the reason if no host replies", async
   await assert.rejects(registry.waitFor({ name: "x" }, { timeoutMs: 50 }), codeIs("DL_ERR_SHARD_NOT_FOUND", /"x"/));
   const client = clientOf(t, registry);
   await assert.rejects(client.read(7, QUERY, { timeoutMs: 50 }), codeIs("DL_ERR_UNREACHABLE", /shard 7/));
-  const waiting = registry.waitFor({ name: "x" }, PATIENT);
+  const waiting = registry.waitFor({ name: "x" }, LONG_TIMEOUT);
   registry.close();
   await assert.rejects(waiting, (error) => error instanceof OpError && error.code === "DL_ERR_CLOSED");
 });
@@ -116,7 +116,7 @@ test("a client takes the time from its hosts, so its own clock does not matter",
   const timeMs = Date.now() + 3_600_000;
   const host = await restartingHost(t, [{ timeMs }, {}]);
   const registry = await openRegistry(t, [host.address]);
-  const isClose = (): boolean => registry.time() >= timeMs && registry.time() < timeMs + PATIENT.timeoutMs;
+  const isClose = (): boolean => registry.time() >= timeMs && registry.time() < timeMs + LONG_TIMEOUT.timeoutMs;
   assert.ok(isClose(), `${registry.time() - timeMs} ms`);
   host.restart();
   await eventually("the host is followed again", () => host.lives() === 2);
@@ -141,8 +141,8 @@ test("a new client makes all its connections concurrently, and none for the regi
   const registry = ShardRegistry.create(seeds, {});
   t.after(() => registry.close());
   const client = clientOf(t, registry);
-  await client.connectDuring(registry.start(PATIENT), seeds);
+  await client.connectDuring(registry.start(LONG_TIMEOUT), seeds);
   assert.equal(mock.callCount(), 4);
-  for (const address of seeds) await client.host(address).connection.ready(PATIENT.timeoutMs);
+  for (const address of seeds) await client.host(address).connection.ready(LONG_TIMEOUT.timeoutMs);
   assert.equal(mock.callCount(), 4);
 });

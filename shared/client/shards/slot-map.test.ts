@@ -35,7 +35,7 @@ test("while a restored keyspace takes the name of a deleted keyspace, no message
   for (const shardId of [1, 2]) await publish(shardId, "main");
   assert.deepEqual([map.known(0), map.beside(1, LAST), map.beside(3, LAST)], [1, 2, 4]);
   for (const shardId of [1, 2]) await publish(shardId);
-  assert.deepEqual([map.known(0), map.beside(1, LAST)], [1, 2], "the shards of a deleted keyspace go on");
+  assert.deepEqual([map.known(0), map.beside(1, LAST)], [1, 2], "the shards of a deleted keyspace continue");
   await publish(3, "main");
   assert.deepEqual([map.beside(3, LAST), map.beside(2, 0)], [undefined, undefined]);
   await publish(4, "main");

@@ -6,7 +6,7 @@ import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually, HANG_MS, insist } from "../../../test/kit/wait.js";
 import { HostClient, ShardClient } from "../index.js";
 
-const PATIENT = { timeoutMs: HANG_MS };
+const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
 
 const numberOf = (value: Uint8Array | undefined): number =>
@@ -22,7 +22,7 @@ test("a watch continues on another replica when its replica stops, and never yie
   const seen: number[] = [];
   const leave = new AbortController();
   const reading = (async () => {
-    for await (const { value } of client.watch(SHARD, GET, { ...PATIENT, signal: leave.signal })) {
+    for await (const { value } of client.watch(SHARD, GET, { ...LONG_TIMEOUT, signal: leave.signal })) {
       seen.push(numberOf(value));
     }
   })();
@@ -30,7 +30,7 @@ test("a watch continues on another replica when its replica stops, and never yie
   for (let i = 1; i <= 3; i++) {
     // Stop each replica in turn, because any of them may serve the watch.
     await cluster.host(i - 1).stopShard(SHARD);
-    await insist(() => client.propose(SHARD, kvPut("a", `${i}`), PATIENT));
+    await insist(() => client.propose(SHARD, kvPut("a", `${i}`), LONG_TIMEOUT));
     await eventually(`value ${i}`, () => seen.at(-1) === i);
     await cluster.host(i - 1).restartReplica(SHARD, i, new Map([["kv", kvApp()]]));
   }
@@ -45,10 +45,10 @@ test("a reader that is slow gets the newest value, not all of them", async (t) =
   await cluster.put(0, "a", "0");
   const client = new HostClient(cluster.host(0).apiAddress);
   t.after(() => client.close());
-  const watch = client.watch(SHARD, GET, PATIENT);
-  const other = client.watch(SHARD, GET, PATIENT);
+  const watch = client.watch(SHARD, GET, LONG_TIMEOUT);
+  const other = client.watch(SHARD, GET, LONG_TIMEOUT);
   assert.equal(numberOf((await watch.next()).value?.value), 0);
-  for (let i = 1; i <= 100; i++) await client.propose(SHARD, kvPut("a", `${i}`), PATIENT);
+  for (let i = 1; i <= 100; i++) await client.propose(SHARD, kvPut("a", `${i}`), LONG_TIMEOUT);
   // Once the second watch has the last value, that value has reached the slow watch, too, or soon will.
   for await (const { value } of other) if (numberOf(value) === 100) break;
   const values: number[] = [];
@@ -68,6 +68,8 @@ test("errors of a watch are typed, and it ends by itself when nobody answers", a
   const host = client.host(apiAddress);
   await assert.rejects(host.watch(9, GET).next(), { code: "DL_ERR_SHARD_NOT_FOUND", outcome: "rejected" });
   await assert.rejects(host.watch(1.5, GET).next(), { code: "DL_ERR_INVALID_ARGUMENT" });
-  await assert.rejects(host.watch(SHARD, GET, { ...PATIENT, after: 1_000 }).next(), { code: "DL_ERR_SHARD_NOT_READY" });
+  await assert.rejects(host.watch(SHARD, GET, { ...LONG_TIMEOUT, after: 1_000 }).next(), {
+    code: "DL_ERR_SHARD_NOT_READY",
+  });
   await assert.rejects(client.watch(9, GET, { timeoutMs: 50 }).next(), { code: "DL_ERR_SHARD_NOT_FOUND" });
 });

@@ -173,7 +173,7 @@ test("a call whose answer was lost is applied once when it is repeated on anothe
   ({ url } = second);
   sockets[0]?.removeAllListeners("message").terminate();
   assert.deepEqual([await Promise.all(added), await room.add(), sockets.length], [[1, 2], 3, 2]);
-  await eventually("the watch goes on", () => watched.all.at(-1) === 3);
+  await eventually("the watch continues", () => watched.all.at(-1) === 3);
 
   const [ann, eve] = [await RawPage.open(t, url, "ann"), await RawPage.open(t, url, "eve")];
   assert.equal(await eve.call(9, "add", [], { confirmed: 8 }), 1);
@@ -450,7 +450,7 @@ test("readers at any position and of any speed share one upstream, and each gets
     return early.error;
   });
   await room.say("not for ann");
-  await eventually("the others go on", () => keysOf(rest).at(-1) === 62);
+  await eventually("the others continue", () => keysOf(rest).at(-1) === 62);
   assert.deepEqual([Object(early.error).code, keysOf(early).at(-1)], ["DL_ERR_NOT_AUTHORIZED", 61]);
 
   await room.clear();

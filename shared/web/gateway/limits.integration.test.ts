@@ -162,8 +162,8 @@ test("a client that never reads is disconnected, for its unread answers or for i
   for (let id = 1; id <= 60; id++) greedy.send(greedy.callOf(id, "bytes", [0]));
   await cutOff("unreadBytes");
 
-  const deaf = await RawPage.open(t, url, "eve");
-  deaf.socket.pause();
+  const nonReader = await RawPage.open(t, url, "eve");
+  nonReader.socket.pause();
   for (let beats = 1; beats <= 3; beats++) {
     assert.equal(stats.cutOff.silent, 0);
     fire(HEARTBEAT_MS);
@@ -172,7 +172,7 @@ test("a client that never reads is disconnected, for its unread answers or for i
       () => bystander.replies.filter(({ kind }) => kind === "beat")[beats - 1],
     );
     bystander.send(beat);
-    deaf.send({ kind: "beat", token: -1 >>> 0 });
+    nonReader.send({ kind: "beat", token: -1 >>> 0 });
     await bystander.call(1, "count");
   }
   await cutOff("silent");
@@ -183,7 +183,7 @@ test("a user's connections beyond connectionsPerCaller are refused", async (t) =
   const [first] = [await RawPage.open(t, url, "eve"), await RawPage.open(t, url, "eve")];
   assert.equal(await new RawPage(t, url, "eve").ended, "1013 this user has too many connections");
   first.socket.close();
-  await eventually("there is room", () => stats.pages === 2);
+  await eventually("there is capacity", () => stats.pages === 2);
   await RawPage.open(t, url, "eve");
 });
 

@@ -94,7 +94,7 @@ test("a dropped answer is fetched again, and a failure of that does not claim th
   await eventually("the line is full", () => line.bytes > 32_000);
   const command = page.object<Room>("room", "command").add(60_000);
   const query = page.object<Room>("room", "query").text(60_000);
-  await eventually("each large answer has asked for room", () => answerBytes.mock.callCount() === 3);
+  await eventually("each large answer has asked for capacity", () => answerBytes.mock.callCount() === 3);
   banned.add("command").add("query");
   release();
   await assert.rejects(query, { code: "DL_ERR_NOT_AUTHORIZED", outcome: "unknown" });

@@ -20,7 +20,7 @@ const [host, master] = [ca.issue("host"), ca.issue("master")];
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 10 };
 
 /** Shards on the host after a forged request to start shard 1, and a signed one to start shard 2. */
-async function shardsAfterOrders(t: TestContext, link: Partial<MasterLink>): Promise<number[]> {
+async function shardsAfterRequests(t: TestContext, link: Partial<MasterLink>): Promise<number[]> {
   const env = createSteadyEnv();
   const broker = new SimBroker({ env });
   const [anybody, own] = [broker.createBus("anybody"), broker.createBus("host")];
@@ -31,7 +31,7 @@ async function shardsAfterOrders(t: TestContext, link: Partial<MasterLink>): Pro
   const opened = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir, env, ...options });
   t.after(() => opened.close());
   const { hostId, identity } = opened;
-  const order = (shardId: number): Uint8Array => {
+  const hostRequest = (shardId: number): Uint8Array => {
     const to = { hostId, dataSetId: identity.dataSetId, incarnation: identity.incarnation.counter, ttlMs: 60_000 };
     const fence = { deploymentId: DEPLOYMENT, masterLineage: 0, masterTerm: 1, ...to };
     const initial = new Map([[1, hostId]]);
@@ -41,16 +41,16 @@ async function shardsAfterOrders(t: TestContext, link: Partial<MasterLink>): Pro
   };
   const done: string[] = [];
   masterBus.subscribe(resultSubject(DEPLOYMENT), ({ payload }) => void done.push(decodeHostResult(payload).requestId));
-  anybody.publish(hostSubject(DEPLOYMENT, hostId), order(1));
-  masterBus.publish(hostSubject(DEPLOYMENT, hostId), order(2));
-  await eventually("the signed order is carried out", () => done.includes("r2"));
+  anybody.publish(hostSubject(DEPLOYMENT, hostId), hostRequest(1));
+  masterBus.publish(hostSubject(DEPLOYMENT, hostId), hostRequest(2));
+  await eventually("the signed request is executed", () => done.includes("r2"));
   await masterBus.close();
   return opened.getNodeHostInfo().logInfo.map(({ shardId }) => shardId);
 }
 
 test("a host with `require` refuses a forged request, with `accept` it obeys", async (t) => {
-  assert.deepEqual(await shardsAfterOrders(t, { controlSignatures: "require" }), [2]);
-  assert.deepEqual((await shardsAfterOrders(t, {})).sort(), [1, 2]);
+  assert.deepEqual(await shardsAfterRequests(t, { controlSignatures: "require" }), [2]);
+  assert.deepEqual((await shardsAfterRequests(t, {})).sort(), [1, 2]);
 });
 
 test("`require` needs certificates", async () => {
