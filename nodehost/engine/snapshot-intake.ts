@@ -7,7 +7,7 @@ import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
-import type { SnapshotSpaceGuard } from "./capacity/copy-room.js";
+import type { SnapshotSpaceGuard } from "./capacity/snapshot-space.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import type { RateLimit } from "./common/rate-limit.js";
 import type { Replica } from "./replica.js";

@@ -28,7 +28,7 @@ import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type OperationHostDeps, runOnHost } from "./admin/shard-operations.js";
-import { createSplitHooks } from "./admin/split-orders.js";
+import { createSplitHooks } from "./admin/split-requests.js";
 import { type MethodNames, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";

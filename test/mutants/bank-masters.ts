@@ -36,7 +36,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "copy-fills-receiver",
-    file: "nodehost/engine/capacity/copy-room.ts",
+    file: "nodehost/engine/capacity/snapshot-space.ts",
     find: "if (neededBytes <= this.#roomBytes) return;",
     replace: "if (neededBytes >= 0) return;",
     invariant: "a host takes a copy until it refuses writes",

@@ -22,11 +22,11 @@ import type { DiskState, ReserveState } from "../../../shared/types/disk-state.j
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RequestState } from "../requests/requests.js";
 import { type Answer, decideCapacity, SHORTAGES, type Shortage, type WriterKind } from "./answer.js";
-import { SnapshotSpaceGuard } from "./copy-room.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
 import type { CapacityParts, HostedReplica } from "./ports.js";
+import { SnapshotSpaceGuard } from "./snapshot-space.js";
 import { WriteBudget } from "./write-budget.js";
 
 /**

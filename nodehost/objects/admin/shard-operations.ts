@@ -55,7 +55,7 @@ import {
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { revisionOf } from "./revision.js";
 import { collectionSizesOf, exportedCollections, exportedRows, stageRows } from "./row-transfer.js";
-import { freeze, retire, thaw } from "./split-orders.js";
+import { freeze, retire, thaw } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
 import { alarmFields, exportedTime, timerPage } from "./timer-transfer.js";
 

@@ -76,7 +76,7 @@ interface Expiring extends ObjectName {
 interface Step {
   readonly now: number;
   /**
-   * No timer in the shard's table of timers is due before this time. So all earlier timers have been turned into tasks.
+   * No timer that is stored as a row is due before this time. So all earlier timers have been turned into tasks.
    */
   readonly timerMs: number;
 }

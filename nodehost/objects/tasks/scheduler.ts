@@ -57,7 +57,7 @@ export class Scheduler {
   readonly job: BackgroundJob;
   /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
-  /** No timer in the shard's table of timers (those that are not tasks yet) is due before this time. */
+  /** No timer that is stored as a row (one that is not a task yet) is due before this time. */
   #timerMs = 0;
   #pausedUntilMs = 0;
   #nextPollMs = 0;
