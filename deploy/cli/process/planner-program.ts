@@ -10,8 +10,8 @@ import { errorText } from "../../../shared/errors.js";
 
 const WATCH_MS = 500;
 /**
- * Allowed length of the module's JSON answer per shard, which limits how much the master has to parse. The largest
- * valid placement of one shard is shorter than this.
+ * Allowed length of the module's JSON answer, per shard. This limit bounds how much the master has to parse. The
+ * largest valid placement of one shard is shorter than the limit.
  */
 const CHARACTERS_PER_SHARD = 8_192;
 
@@ -41,8 +41,8 @@ function serve(path: string): void {
 
 if (isMainThread) {
   const [path = "", masterPid] = process.argv.slice(2);
-  // Ignore signals to the master's whole process group, so that they do not count as failures of the module. The master
-  // stops this process itself.
+  // Ignore signals that are sent to the master's whole process group, so that they do not count as failures of the
+  // module. The master itself stops this process.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   new Worker(new URL(import.meta.url), { workerData: Number(masterPid) }).unref();
   serve(path);

@@ -30,7 +30,7 @@ export class ProcessLifecycle {
   #ready = false;
   #isStartAborted = false;
 
-  /** `json`: write failures to stderr as JSON. `logger` records the beginning and the end of a shutdown. */
+  /** With `json`, failures are written to stderr as JSON. `logger` records the start and end of a shutdown. */
   constructor(json = false, logger: Logger = silentLogger) {
     this.#json = json;
     this.#logger = logger;
@@ -52,8 +52,8 @@ export class ProcessLifecycle {
 
   /**
    * Aborts a start that has failed. If an application's code has already started in this process, call this before the
-   * `open` callback of `run` rejects. That code then gets the signal to stop, and the process exits even if the code
-   * keeps a server or a timer open.
+   * `open` callback of `run` rejects. The application's code then gets the signal to stop, and the process exits even
+   * if the code keeps a server or a timer open.
    */
   abortStart(): void {
     this.#isStartAborted = true;
@@ -61,14 +61,14 @@ export class ProcessLifecycle {
   }
 
   /**
-   * Registers a step for the shutdown. Steps run in reverse order. If one resolves to false, something did not shut
+   * Registers a step for the shutdown. Steps run in reverse order. If a step resolves to false, something did not shut
    * down gracefully, and the exit code is 1.
    */
   defer(step: () => unknown): void {
     this.#steps.push(step);
   }
 
-  /** Reports an error after which the process cannot continue, and ends it. */
+  /** Reports an error after which the process cannot continue, and ends the process. */
   readonly fatal = (error: unknown): void => {
     writeSync(STDERR, fatalText(error, this.#json));
     // Use a signal, because `exit` would wait for a thread that never returns; see FatalStorageError.stuck.
@@ -81,7 +81,7 @@ export class ProcessLifecycle {
   };
 
   /**
-   * Runs `open`, waits for the signal to stop, closes everything and ends the process. If `open` rejects, it closes
+   * Runs `open`, waits for the signal to stop, closes everything and ends the process. If `open` rejects, `run` closes
    * everything and rejects with the same error, which the caller must handle.
    */
   async run(shutdownTimeoutMs: number, open: () => Promise<void>): Promise<never> {
@@ -106,8 +106,8 @@ export class ProcessLifecycle {
 
   #listen(): Promise<void> {
     // Only a second signal exits immediately, so signals are tracked separately from `#stop`. A signal to the whole
-    // process group may arrive after the parent has closed the IPC channel, which has already aborted `#stop`. It must
-    // still count as the first signal.
+    // process group may arrive after the parent has closed the IPC channel. By then `#stop` is already aborted, but the
+    // signal must still count as the first.
     let hadSignal = false;
     const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
       if (hadSignal) process.exit(128 + SIGNAL_NUMBERS[signal]);

@@ -30,7 +30,7 @@ export interface ProcessEnv {
   readonly registry: ProcessMetrics;
 }
 
-/** Addresses for Raft and gRPC that other machines can reach although no certificates are configured. */
+/** Returns the Raft and gRPC addresses that other machines can reach although no certificates are configured. */
 export function unprotectedAddresses(settings: MasterConfig | NodeHostConfig): readonly string[] {
   if (settings.tlsCert !== undefined) return [];
   const { raftAddress, apiAddress } = addressesOf(settings);
@@ -53,8 +53,8 @@ export function connectBus(
 }
 
 /**
- * Returns the option `listenAddress`: the setting `listenHost` with the port of `address`. Without that setting the
- * result is empty, and the process binds the address that others use.
+ * Returns the option `listenAddress`, which combines the setting `listenHost` with the port of `address`. Without
+ * `listenHost` the result is empty, and the process binds the address that others use to reach it.
  */
 export function listenOption(settings: MasterConfig | NodeHostConfig, address: string): { listenAddress?: string } {
   const { listenHost } = settings;

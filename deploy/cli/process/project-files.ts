@@ -6,10 +6,10 @@ import { fileURLToPath } from "node:url";
 /** The diagnostics channel that gets the path of each file just before it is bundled. */
 export const SOURCE_CHANNEL = "drumline:source";
 
-/** The folders with Drumline's compiled code. If the package is linked, they are outside of node_modules. */
+/** The folders with Drumline's compiled code. If the package is linked, these folders are outside node_modules. */
 const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
 
-/** True for a file of this copy of Drumline. */
+/** True if the file belongs to this copy of Drumline. */
 export function isOwnFile(path: string): boolean {
   return OWN.some((folder) => path.startsWith(folder));
 }
@@ -19,7 +19,7 @@ export function isTypeScript(path: string): boolean {
   return /\.([cm]?ts|tsx)$/.test(path);
 }
 
-/** The file with this name in the folder, or in the nearest one above it. */
+/** Finds the file called `name` in `folder`, or else in the nearest ancestor folder that has such a file. */
 export function nearestFile(folder: string, name: string): string | undefined {
   const path = join(folder, name);
   if (existsSync(path)) return path;

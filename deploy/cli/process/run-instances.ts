@@ -1,6 +1,6 @@
 /**
- * Runs several NodeHosts on this machine for one command. This process starts and supervises them, and prints their
- * ready lines; the hosts write their logs themselves. No host outlives this process.
+ * Runs several NodeHosts on this machine from a single CLI command. This process starts and supervises them, and prints
+ * their ready lines; the hosts write their logs themselves. No host outlives this process.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { warnIfHeapsExceedMemory } from "../../../shared/env/heap.js";
@@ -51,7 +51,7 @@ export async function runInstances(
       onReady: (line) => output.line(String(line)),
     });
     lifecycle.defer(() => supervisor.stop(limitMs));
-    // Kills the hosts on every exit, including the immediate one after a second signal.
+    // Kill the hosts whenever this process exits, including the immediate exit after a second signal.
     process.once("exit", () => supervisor.kill());
     await supervisor.ready;
     lifecycle.becomeReady();

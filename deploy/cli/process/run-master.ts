@@ -1,7 +1,7 @@
 /**
- * `drumline master`: runs a master. Its directory and the running masters determine which member of shard 0 it is
- * (identify.ts). The admin API uses the port above the Raft port, and health checks and metrics the next one. The
- * master also runs without NATS, and logs that once.
+ * `drumline master`: runs a master. Which member of shard 0 it is depends on its directory and on the masters that are
+ * running (identify.ts). The admin API uses the Raft port + 1. Health checks and metrics use the Raft port + 2. Without
+ * NATS the master still runs, and logs the absence of NATS once.
  */
 
 import { existsSync } from "node:fs";
@@ -117,7 +117,7 @@ export interface MasterContext {
   readonly move?: MasterOptions["move"];
 }
 
-/** Opens a master with its ports, and prints its ready line. `lifecycle` closes them. */
+/** Opens a master with its ports, and prints its ready line. `lifecycle` closes the master and the ports. */
 export async function openMaster(context: MasterContext): Promise<Master> {
   const { output, values, lifecycle, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
@@ -127,11 +127,11 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const late: { master?: Master; api?: AdminService; readiness?: { readonly why: string } } = {};
   const scrapes: MetricsScrapeState = {};
   const bus = connectBus(values, env, `master-${raftAddress}`);
-  // Close the bus in any case, because its connection would keep the process alive after a failed start.
+  // Always close the bus, because its connection would keep the process alive after a failed start.
   lifecycle.defer(() => bus.close());
   const { mutualTls, tokenFile }: Partial<Security> = securityOf(values) ?? {};
-  // The HTTP server is started before and closed after the master, so that the process reports "alive" while it
-  // recovers and "not ready" while it stops.
+  // The HTTP server starts before the master and closes after it, so that the process reports "alive" while the master
+  // recovers and "not ready" while the master stops.
   const http: string = await startHttp(lifecycle, {
     address: listen.httpAddress,
     registry,
@@ -227,8 +227,8 @@ function startPlanner(lifecycle: ProcessLifecycle, master: Master, path: string 
 }
 
 /**
- * Returns the dashboard URLs of all masters. Masters do not know each other's HTTP ports, so all are assumed to have
- * the same offset from the Raft port as on this master.
+ * Returns the dashboard URLs of all masters. Masters do not know each other's HTTP ports, so this function assumes that
+ * the offset between the Raft port and the HTTP port is the same on every master.
  */
 function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddress: string): MasterDashboardAddress[] {
   const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1));
@@ -263,8 +263,8 @@ export function masterMembers(values: MasterConfig): MasterMember[] {
 }
 
 /**
- * Returns this master's Raft address as the setting `masters` has it. That list may use another name for this machine
- * than --host does. In that case the entry with this master's port is chosen, if there is exactly one.
+ * Returns this master's Raft address as it is written in the setting `masters`. That list and --host may use different
+ * names for this machine. In that case the entry with this master's port is chosen, if there is exactly one.
  */
 function ownAddress(values: MasterConfig, members: readonly MasterMember[]): string {
   const { raftAddress } = addressesOf(values);

@@ -18,7 +18,7 @@ import { loggerOf } from "./logger.js";
 import { withReachablePorts } from "./own-name.js";
 import { ProcessLifecycle } from "./process-lifecycle.js";
 
-/** Highest value of `ports`: two more ports follow it. */
+/** Highest value of the setting `ports`. It leaves room for the two ports that follow. */
 const PORTS_MAX = 65_533;
 
 export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
@@ -51,9 +51,9 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
 }
 
 /**
- * Returns the number of hosts that the setting `instances` asks for. "auto" depends on the machine's cores and memory,
- * but includes at least all hosts that have data in the directory, so that no replica is missing after a move to a
- * machine with fewer cores. An explicit number is rejected if it is too low to include these hosts.
+ * Returns the number of hosts that the setting `instances` asks for. With "auto", the number depends on the machine's
+ * cores and memory, but covers at least all hosts that have data in the directory. So no replica is missing after a
+ * move to a machine with fewer cores. An explicit number is rejected if it is too low to cover the hosts with data.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
   if (instances === "auto") return await highestInstanceWithData(data, instancesForMachine(), readHostId);

@@ -1,19 +1,19 @@
 /**
  * Keeps a host running when an object leaves an error behind: a promise that nobody awaits, or an exception in a timer.
- * Node would crash the process, and with it the replicas of all shards. An error of Drumline's own code still crashes
- * it.
+ * By default, Node would crash the process, and with it the replicas of all shards. An error in Drumline's own code
+ * still crashes the process.
  */
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
 import { type ErrorHandler, guardErrorHandler, isInErrorHandler } from "../../../shared/env/error-tracker.js";
 import { logFieldsOf, stackOf } from "../../../shared/text/thrown.js";
 
-/** The package's compiled code, and its sources, which stack traces name when source maps are on. */
+/** Folders of the package's compiled code and of its sources. Stack traces name the sources if source maps are on. */
 const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]
   .map((folder) => new URL(`../../../${folder}`, import.meta.url))
   .flatMap((url) => [url.href, fileURLToPath(url)]);
 
-/** True for a line of a stack trace that is in Drumline. */
+/** True if this line of a stack trace points into Drumline's code. */
 export function isOwnFrame(frame: string): boolean {
   return OWN.some((place) => frame.includes(place));
 }
@@ -43,7 +43,7 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
       return;
     }
     stop();
-    // Throw it again, so that Node prints it and ends the process, unless the application has a handler of its own.
+    // Rethrow the error, so that Node prints it and ends the process, unless the application has a handler of its own.
     if (process.listenerCount("uncaughtException") > 0) return;
     process.nextTick(() => {
       throw error;
@@ -56,7 +56,7 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
 /**
  * True if an uncaught error is the application's, judging by its stack trace. Frames of Node and of other installed
  * packages are ignored.
- * - After an exception, the process may continue only if the exception has interrupted no Drumline function. So the
+ * - After an exception, the process may continue only if the exception did not interrupt a Drumline function. So the
  *   outermost caller, at the bottom of the stack, must be the application's code.
  * - An unhandled rejection interrupts nothing. It counts as the application's unless Drumline is the only code in its
  *   stack.

@@ -1,6 +1,6 @@
 /**
  * Loads a module that is written in TypeScript, on every version of Node. esbuild bundles the project's own files in
- * memory, by the project's tsconfig.json. It checks no types, writes no file, and exits before the module runs.
+ * memory, using the project's tsconfig.json. esbuild checks no types, writes no file, and exits before the module runs.
  *
  * Invariant: installed packages and Drumline are not bundled. Node loads them from where they are installed, so that
  * they find their own files and native code, and exist once in the process.
@@ -27,19 +27,19 @@ import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-
 /** The esbuild namespace of the virtual modules that load an installed package with `require`. */
 const REQUIRED = "required";
 /**
- * The esbuild namespace of the virtual modules that wrap a CommonJS package. They are used when any file but the entry
- * file imports such a package. The default export of such a wrapper is `exports.default` if a compiler has written one,
- * and otherwise `module.exports`.
+ * The esbuild namespace of the virtual modules that wrap a CommonJS package. These wrappers are used when a file other
+ * than the entry file imports such a package. A wrapper's default export is `exports.default` if a compiler has written
+ * one, and otherwise `module.exports`.
  */
 const IMPORTED = "imported";
-/** File name of the generated module, which exists only in memory, that re-exports the application's entry file. */
+/** File name of the generated module that re-exports the application's entry file. The module exists only in memory. */
 const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
 
 /** The type of `Module.registerHooks`, which Node has from 22.15 on. */
 type RegisterHooks = (hooks: ReturnType<typeof hooksOf>) => { deregister(): void };
 
-/** Code that gives the files of a bundle the variables of Node's modules, such as `require`. */
+/** Returns code that defines Node's module variables, such as `require`, for the files of a bundle. */
 function preludeOf(entry: string): string {
   return `import * as __drumlineModule from "node:module";
 const require = __drumlineModule.createRequire(${JSON.stringify(entry)});
@@ -57,15 +57,15 @@ function __drumlineModuleOf(filename, path) {
 }
 
 /**
- * Bundles and imports a TypeScript module, and resolves to its exports. An error of the compiler has the file, line and
- * column in its message.
+ * Bundles and imports a TypeScript module, and resolves to its exports. The message of a compiler error includes the
+ * file, line and column.
  */
 export async function importTypeScript(path: string): Promise<object> {
   const entry = realpathSync(path);
   // The bundle gets the URL of its entry file, so that Node resolves computed imports from there.
   const url = `${pathToFileURL(entry).href}?bundle`;
   const source = await bundle(entry);
-  // Stack traces then name the lines of the sources.
+  // With source maps, stack traces show the line numbers of the source files.
   process.setSourceMapsEnabled(true);
   const registerHooks: RegisterHooks | undefined = Reflect.get(Module, "registerHooks");
   const hooks = registerHooks?.(hooksOf(url, source));
@@ -201,13 +201,13 @@ async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string):
     const source = path.replace(/js$/, "ts");
     return { path: isTypeScript(importer) && existsSync(source) ? source : path };
   }
-  // Only ES modules are left to Node's `import`, which finds only some of the names that a CommonJS module exports.
+  // Use Node's `import` only for ES modules, because it finds only some of the names that a CommonJS module exports.
   // CommonJS modules are loaded with `require`, which gets all names.
   if (!kind.startsWith("require") && isEsModule(path)) return { path: pathToFileURL(path).href, external: true };
   return { path, namespace: kind.startsWith("require") || importer === entry ? REQUIRED : IMPORTED };
 }
 
-/** True for installed packages, also linked ones, for native code and for Drumline. */
+/** True for installed packages (including linked packages), for native code and for Drumline. */
 function isLoadedByNode(path: string, name: string, importer: string): boolean {
   if (path.includes("/node_modules/") || path.endsWith(".node") || isOwnFile(path)) return true;
   const [packageName] = /^(@[^/]+\/)?[^./#][^/]*/.exec(name) ?? [];
@@ -243,7 +243,7 @@ async function load(path: string): Promise<OnLoadResult | undefined> {
 /**
  * True if the file relies on the variable `module`, but would lack it in the bundle. tsc gives that variable to every
  * file of a CommonJS project, while esbuild gives it only to files without `export`. A file that checks `typeof module`
- * does not rely on it.
+ * does not rely on the variable.
  */
 async function lacksModule(path: string, text: string): Promise<boolean> {
   if (!isTypeScript(path) || !/\bmodule\b/.test(text) || isEsModule(path)) return false;

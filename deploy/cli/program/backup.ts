@@ -30,8 +30,8 @@ export function addBackupVerbs(program: Command, run: Run): void {
 }
 
 /**
- * Gives `command` the options and the action of creating a backup. `backup create` and `master backup` both use it, and
- * so are the same command.
+ * Adds to `command` the options and the action that create a backup. `backup create` and `master backup` both use this
+ * function, so they are the same command.
  */
 export function defineBackupCreateCommand(command: Command, run: Run): void {
   command
@@ -68,7 +68,7 @@ function addRestoreVerb(program: Command, run: Run): void {
     );
 }
 
-/** Adds the subcommands of `keyspace` that resume or promote a keyspace that was restored from a backup. */
+/** Adds `keyspace resume` and `keyspace promote`. Both act on a keyspace that was restored from a backup. */
 export function addRestoredKeyspaceCommands(keyspace: Command, run: Run): void {
   const withOptions = (command: Command): Command =>
     command

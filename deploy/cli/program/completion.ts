@@ -1,4 +1,4 @@
-/** Generates the script of `drumline completion`, by which bash completes commands and options. */
+/** Generates the script for `drumline completion`. Bash uses the script to complete commands and options. */
 import type { Command } from "commander";
 
 const SCRIPT = `_drumline() {

@@ -133,8 +133,8 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
 }
 
 /**
- * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check that too, but by then the
- * masters would already have carried out the rest of the CLI command.
+ * Throws DL_ERR_VERSION if the feature level is too low for a change log. The hosts check the level too, but by then
+ * the masters would already have carried out the rest of the CLI command.
  */
 async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | undefined): Promise<void> {
   if (bound === undefined || bound === 0 || shardSupports((await admin.status()).featureLevel, "changeLog")) return;
@@ -143,8 +143,8 @@ async function checkChangeLogLevel(admin: MasterClient, bound: ChangeLogBound | 
 }
 
 /**
- * Sets the change log size. It calls the shards, because this setting is stored in each shard and not by the masters.
- * Resolves to the lines to print.
+ * Sets the change log size. This function calls the shards, because the size is stored in each shard and not by the
+ * masters. Resolves to the lines to print.
  */
 async function setChangeLog(call: Call, name: string, bound: ChangeLogBound | undefined, dryRun: boolean) {
   if (bound === undefined) return [];

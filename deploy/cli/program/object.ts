@@ -1,4 +1,4 @@
-/** Definitions of the verbs of `object`. Other files implement them, and are loaded only when needed. */
+/** Definitions of the subcommands of `object`. The files that implement them are loaded only when needed. */
 import type { Command } from "commander";
 import type { Run } from "../common/call.js";
 import type { ChangesFlags } from "../object/changes.js";

@@ -178,7 +178,7 @@ function addHostVerbs(host: Command, run: Run): void {
     .action((ids: string[], flags: HostFlags & { undo?: boolean }) => act((call) => acknowledge(call, ids, flags)));
 }
 
-/** Commands that change shards. */
+/** Adds the subcommands of `shard` that change shards. */
 export function addShardChangeCommands(shard: Command, run: Run): void {
   planned(shard.command("change [shard]"))
     .description("change the name, replication or placement of shards; the masters apply the change step by step")

@@ -1,15 +1,15 @@
 /**
- * Finds options that a command would accept and then ignore, before the command runs.
+ * Before a command runs, finds the options that the command would accept and then ignore.
  *
  * Invariant: no option is ignored silently. A command is refused if it would do something other than its options say.
- * If its result is still right, it runs and prints a warning. Commands that run a server process, such as `nodehost`,
- * are never refused here, because a command line that works today must still start its process after an upgrade that
- * adds rules.
+ * If the result is right despite the ignored option, the command runs and prints a warning. Commands that run a server
+ * process, such as `nodehost`, are never refused here, because a command line that works today must still start its
+ * process after an upgrade that adds rules.
  */
 import type { Command } from "commander";
 import { OpError } from "../../../shared/errors.js";
 
-/** The values of each option on the command line, in order, by its name without dashes. A switch has the value "". */
+/** Maps each option's name, without dashes, to its values in command-line order. A switch has the value "". */
 type Given = ReadonlyMap<string, readonly string[]>;
 
 interface Finding {
@@ -205,8 +205,9 @@ function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[]
 }
 
 /**
- * Finds settings of a master process that are given to a subcommand such as `master status`, where they have no effect.
- * The parser accepts them there, because the parent command `master` takes its options at any position.
+ * Finds master settings that are given to a subcommand such as `master status`. These settings configure a master
+ * process and have no effect on the subcommand. The parser accepts them there, because the parent command `master`
+ * takes its options at any position.
  */
 function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
   const isRecovery = path === "master recover";
