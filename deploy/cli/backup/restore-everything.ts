@@ -68,7 +68,7 @@ export async function restoreEverything(call: Call, flags: RestoreCopyFlags): Pr
   return await asCopies(restoring);
 }
 
-/** True if no shard of the backup has been deleted since. */
+/** True if none of the backup's shards has been deleted since the backup was taken. */
 async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
   const live = (await call.admin.shards()).filter(({ state }) => state !== "tombstoned");
   const shardIds = new Set(live.map(({ shardId }) => shardId));
@@ -136,8 +136,8 @@ async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: b
 }
 
 /**
- * Declares unreachable hosts lost. Then, if the masters were recovered from a backup or from a surviving master,
- * confirms that recovery, so that they act again. Resolves to a description of what is still pending, or to undefined
+ * Declares unreachable hosts lost. Then confirms the masters' recovery, if they were recovered from a backup or from a
+ * surviving master, so that the masters act again. Resolves to a description of what is still pending, or to undefined
  * when both steps are done.
  */
 async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
@@ -203,8 +203,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const replaced = new Set<PreparedRestore>();
   const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
-    // The dry run checks whether the restored keyspace or shard fits on the hosts. If an empty keyspace, which is
-    // deleted later, still has the wanted name, the dry run uses a random name instead.
+    // The dry run checks whether the restored keyspace or shard fits on the hosts. An empty keyspace may still have the
+    // wanted name, because it is deleted only later. In that case the dry run uses a random name.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const request = replaced.has(copy) ? { ...copy.request, name: `restore-${crypto.randomUUID()}` } : copy.request;
     const checkFit = () =>
@@ -228,8 +228,8 @@ async function asCopies(restoring: Restoring): Promise<number> {
     if (isInTheWay) await admin.deleteKeyspace(copy.request.name, { deleteShards: true, ...audit(flags) });
     await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: false });
   }
-  // Finish the restores only now that all of them have their data. Repeating an interrupted command can continue only
-  // the restores that are unfinished, so none should be finished early.
+  // Finish the restores only now that all of them have their data. If the command is interrupted and run again, it can
+  // continue only unfinished restores, so no restore should finish early.
   for (const copy of copies) {
     const { name } = copy.request;
     const shardIds = await uploadAndAwaitRestore(call, copy, { ...audit(flags), finish: true });
@@ -261,10 +261,9 @@ async function allCopies({ backup, masters, flags }: Restoring): Promise<Prepare
 }
 
 /**
- * True if the name of the keyspace that is being restored belongs to an existing keyspace, and that keyspace is empty.
- * `drumline serve` creates such a keyspace at its first start. The restore may delete that keyspace if nobody has used
- * it. Always false if the existing keyspace is an unpromoted copy from a backup, or if the restored keyspace does not
- * hold objects.
+ * True if an empty keyspace already has the name that the restored keyspace will get. `drumline serve` creates such a
+ * keyspace at its first start. The restore may delete that keyspace if nobody has used it. Always false if the existing
+ * keyspace is an unpromoted copy from a backup, or if the restored keyspace does not hold objects.
  */
 async function isEmptyKeyspace(call: Call, { request: { name }, holdsObjects }: PreparedRestore): Promise<boolean> {
   const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);

@@ -11,7 +11,7 @@ import { upload } from "./restore-upload.js";
 import type { StoredBackup, VerifiedExport } from "./stored.js";
 
 interface RestoreLostOptions {
-  /** Empty means all lost shards. */
+  /** The shards to restore. An empty list means all lost shards. */
   readonly shardIds: readonly ShardId[];
   readonly reason: string;
   readonly dryRun: boolean;
@@ -36,7 +36,7 @@ export async function verifyLostShardExport(
   return await backup.verify(shardId);
 }
 
-/** Verifies the exports of all these shards, and then sends each to the host on which its shard restarts. */
+/** Verifies the exports of all shards to restore. Then sends each export to the host where its shard restarts. */
 export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: RestoreLostOptions) {
   const { admin, output } = call;
   const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");

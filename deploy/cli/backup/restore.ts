@@ -24,8 +24,8 @@ export interface RestoreFlags extends RestoreCopyFlags {
 const NOTHING = "nothing was restored; to undo a mistake or a deletion, use --keyspace <name> --as <new name>";
 
 /**
- * Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if one of the shards was not restored. The
- * shards are those that `words` names, or else all lost shards.
+ * Runs `drumline restore`. Returns exit code 1 if nothing was restored, or if one of the requested shards was not
+ * restored. `words` names the requested shards. If it is empty, all lost shards are requested.
  */
 export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
   if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
@@ -46,7 +46,7 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** True if some masters lack the backup, which shows that its directory is not on a shared file system. */
+/** True if some masters lack the backup, which shows that the backup's directory is not on a shared file system. */
 async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
   // If the masters cannot list the directory, the restore request will report why.
   const listed = await admin.backups.list(directory).catch(() => []);
@@ -54,8 +54,8 @@ async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolea
 }
 
 /**
- * Requests the restore of lost shards. Hosts read a backup in a shared directory themselves. Any other backup is
- * uploaded to the hosts, unless the feature level is too low for uploads.
+ * Requests the restore of lost shards. If the backup is in a shared directory, the hosts read it themselves. Any other
+ * backup is uploaded to the hosts, unless the feature level is too low for uploads.
  */
 async function requestLostRestore(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;

@@ -1,6 +1,6 @@
 /**
- * Reads a stored backup. If it is not on this machine, the leading master is asked, which fetches it from whichever
- * master stores it.
+ * Reads a stored backup. A backup that is not on this machine is requested from the leading master. That master fetches
+ * the backup from whichever master stores it.
  *
  * Invariant: every defect of a backup is reported as DL_ERR_BACKUP_DAMAGED, and the message names the file.
  */
@@ -53,7 +53,7 @@ export function backupDamagedError(what: string): OpError {
 /** Reads and verifies the files of one backup, which is on this machine or on a master. */
 export class StoredBackup {
   readonly directory: string;
-  /** Undefined if it has no readable backup.json. */
+  /** Undefined if the backup has no readable backup.json. */
   readonly manifest: BackupSummary | undefined;
   readonly #read: ReadFile;
   readonly #crc32 = createRealEnv().crc32;
@@ -100,7 +100,7 @@ export class StoredBackup {
     return new StoredBackup(directory, read, parseManifest(text));
   }
 
-  /** Why the backup is not complete, according to its manifest; undefined if it is. */
+  /** The reason why the backup is incomplete, according to its manifest. Undefined for a complete backup. */
   get incompleteness(): string | undefined {
     const { manifest, directory } = this;
     if (manifest === undefined) {

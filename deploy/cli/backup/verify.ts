@@ -67,8 +67,8 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
 }
 
 /**
- * Verifies the export of one shard, and resolves to its size in bytes. It also decodes the state of objects. The state
- * of other apps can only be read by their own code.
+ * Verifies the export of one shard, and resolves to its size in bytes. If the shard holds objects, their state is
+ * decoded too. The state of any other app can be read only by that app's own code.
  */
 async function verifyShard(backup: StoredBackup, shardId: ShardId): Promise<number> {
   const { description } = await backup.verify(shardId);

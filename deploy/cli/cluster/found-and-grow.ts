@@ -4,8 +4,9 @@
  * the settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
  *
  * Invariants: either command may be interrupted anywhere and repeated. Before the master of a directory moves to a new
- * address, the directory is marked as part of a cluster, so that `open` refuses it. Only the first master of the list
- * can store the pending request (growth-file.ts), so one list of masters never creates two deployments.
+ * address, the directory is marked as part of a cluster, so that `open` refuses it. Only the first master in the
+ * setting `masters` can store the pending request (growth-file.ts), so one list of masters never creates two
+ * deployments.
  */
 import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { parseDocument } from "yaml";
@@ -41,7 +42,7 @@ export interface ClusterFlags {
 /** What the commands `cluster found` and `cluster grow` need besides their flags. */
 export interface ClusterCommandContext {
   readonly configPath: string | undefined;
-  /** Asks whether to continue despite warnings. Absent where nobody can answer. */
+  /** Asks whether to continue despite warnings. Undefined if nobody is there to answer. */
   readonly confirm?: ((question: string) => Promise<boolean>) | undefined;
   readonly resolve?: Resolve;
 }
@@ -162,9 +163,9 @@ function checkSameId(data: string, stored: number | undefined, named: number | u
 }
 
 /**
- * Records in the directory `data` the request to create (found) a deployment. This also works if `drumline serve` was
- * started on this directory first, and is waiting. That process holds the directory's lock. But the lock is needed here
- * only to write serve.json, which that process has already written.
+ * Stores the request to create (found) a deployment in the directory `data`. This also works if `drumline serve` was
+ * started on the directory first, and is waiting. Although `serve` then holds the directory's lock, this function needs
+ * the lock only to write serve.json, and `serve` has already written that file.
  */
 async function found({ data, first }: Setup, deploymentId: number): Promise<void> {
   if ((await readServeFile(data)) === undefined) {
@@ -214,8 +215,8 @@ async function grow({ data, first, beforeMove }: Setup, deploymentId: number): P
 }
 
 /**
- * Throws unless shard 0 has exactly one member. Moving the master to a new address removes all other members, so it is
- * safe only while there are none.
+ * Throws unless shard 0 has exactly one member. Moving the master to a new address removes all other members, so the
+ * move is safe only while the master is the sole member.
  */
 function checkAlone(membership: Membership, data: string): void {
   const addresses = [...membersOf(membership)].map(([, address]) => address);
@@ -229,7 +230,7 @@ function refusal(what: string): OpError {
 }
 
 const FILE_HEADER = " One Drumline deployment. Give every machine this file; never make a second one for it.";
-/** Not readable for others, because NATS URLs may contain a password. */
+/** Other users cannot read a new settings file, because NATS URLs may contain a password. */
 const NEW_FILE_MODE = 0o600;
 
 /** The settings that the commands `cluster found` and `cluster grow` write to drumline.yaml. */

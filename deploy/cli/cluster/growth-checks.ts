@@ -1,7 +1,7 @@
 /**
  * The checks that `drumline cluster grow` makes on the first machine, before its irreversible step. Settings that
- * `serve` would always reject are errors. The addresses of machine names, and which ports are free, may still change
- * before `serve` starts, so problems with them are only warnings ("doubts").
+ * `serve` would always reject are errors. Problems with name resolution or with ports are only warnings ("doubts"),
+ * because a machine's address and the set of free ports may still change before `serve` starts.
  */
 
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -24,7 +24,7 @@ const PROCESS_OFFSETS = [0, 1, 2];
 
 /**
  * Checks `config`, the settings of the first machine, before `cluster grow` takes its irreversible step. No Drumline
- * process runs on that machine at the moment. Resolves to one sentence for each warning. Rejects with
+ * process runs on that machine during the check. Resolves to one sentence for each warning. Rejects with
  * DL_ERR_INVALID_CONFIG.
  */
 export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolve): Promise<string[]> {

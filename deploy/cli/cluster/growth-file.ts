@@ -20,11 +20,13 @@ const SCHEMA = z.object({
   master: z.string(),
   /**
    * How far the request has got. "move": the membership of shard 0 may still have the master's old address. "order":
-   * some admin requests are not accepted yet. "copy": the masters have all requests, and are copying the data.
+   * some admin requests are not accepted yet. "copy": the masters have accepted all admin requests, and are copying the
+   * data.
    */
   step: z.enum(["move", "order", "copy"]),
-  /** Lineage of shard 0 before and after its master has moved to the new address. */
+  /** The lineage of shard 0 before its master moved to the new address. */
   lineageBefore: z.int().min(0),
+  /** The lineage of shard 0 after its master moved to the new address. */
   lineage: z.int().min(0),
 });
 

@@ -1,11 +1,12 @@
 /**
  * Carries out the request that the command `cluster found` or `cluster grow` has left in growth.json. It runs on the
- * first machine, and makes the admin calls that an operator would make. It waits until all machines are up. Adding them
- * one at a time would leave the shards with two voters for a while, and a shard with two voters is unavailable more
- * often than a shard with a single voter.
+ * first machine, and makes the admin calls that an operator would make. It waits until all machines are up. Adding the
+ * machines one at a time would leave the shards with two voters for a while, and a shard with two voters is unavailable
+ * more often than a shard with a single voter.
  *
- * Invariants: each iteration compares the deployment with the request, so it may be interrupted anywhere. Once the
- * masters have received all admin requests, nothing more is changed, so an operator's later decisions are not undone.
+ * Invariants: each iteration compares the deployment with the request, so the work may be interrupted anywhere. Once
+ * the masters have received all admin requests, nothing more is changed, so an operator's later decisions are not
+ * undone.
  */
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
@@ -30,7 +31,7 @@ const AUDIT = { reason: "growth to several machines" };
 export interface GrowthOptions {
   readonly data: string;
   readonly admin: MasterClient;
-  /** Raft addresses of the setting `masters`. */
+  /** The Raft addresses that the setting `masters` lists. */
   readonly masters: readonly string[];
   /** The shard count for the keyspace of a new deployment. */
   readonly shards: number | "auto" | undefined;
@@ -75,8 +76,8 @@ export async function carryOutGrowth(
 }
 
 /**
- * Sends the admin requests that add the masters, and create the keyspace or add voters. Rejects with the reason if a
- * request cannot be made yet.
+ * Sends the admin requests to add the masters, and either to create the keyspace or to add voters. Rejects with the
+ * reason if a request cannot be made yet.
  */
 async function sendRequests(
   { kind }: PendingGrowth,
@@ -86,8 +87,8 @@ async function sendRequests(
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
   const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
-  // Create the keyspace before adding the masters, so that the deployment cannot have all its masters, and therefore
-  // look complete, while its keyspace is missing.
+  // Create the keyspace before adding the masters. In the reverse order, the deployment could have all its masters and
+  // look complete while its keyspace is still missing.
   if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
     await admin.createKeyspace(MAIN, {
       app: appNameForStorage(MAIN, storage),

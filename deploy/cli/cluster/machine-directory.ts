@@ -18,8 +18,8 @@ import { machineOf } from "./machines.js";
 const POLL_MS = 100;
 
 /**
- * Checks that this machine may use the directory, and writes serve.json if it is new. The caller must hold the lock of
- * `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH.
+ * Checks that this machine may use the directory, and writes serve.json if the directory is new. The caller must hold
+ * the lock of `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH.
  */
 export async function claimDirectory(data: string, { deploymentId, masters, master }: MachineSettings): Promise<void> {
   const stored = await readServeFile(data);
@@ -48,7 +48,7 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
 
 /**
  * When `serve` is killed, its children shut down gracefully, which takes a moment. Waits up to `limitMs` until they
- * have unlocked their directories, so that a start right afterwards works.
+ * have unlocked their directories, so that `serve` can be restarted immediately.
  */
 export async function waitForDirectoryLocks(data: string, limitMs: number): Promise<void> {
   const endMs = performance.now() + limitMs;

@@ -20,8 +20,8 @@ export interface MachineSettings {
   /** The settings of the machine's first host. */
   readonly host: NodeHostConfig;
   /**
-   * Raft addresses of the masters and spare masters on whose machines `serve` also runs a NATS server. Empty if the
-   * setting `nats` names external servers.
+   * Raft addresses of the masters and spare masters. `serve` also runs a NATS server on each of their machines. Empty
+   * if the setting `nats` names external servers.
    */
   readonly withNats: readonly string[];
 }
@@ -62,7 +62,7 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
 /**
  * Returns the settings for the NATS servers that `serve` runs itself. With TLS, the control messages between masters
  * and hosts must be signed by default. The reason is that clients also have certificates that NATS accepts, so only
- * signatures keep them from sending control messages to hosts.
+ * signatures keep clients from sending control messages to hosts.
  */
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
@@ -83,7 +83,7 @@ function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly s
 
 /**
  * Returns the address settings of the master. Explicit addresses in the settings apply to this machine's host, not to
- * its master. From `httpAddress` the master takes only the network interface, and uses its own port.
+ * its master. The master takes only the network interface from `httpAddress`, and uses its own port.
  */
 function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
   const ports = parseHostPort(raftAddress)?.port ?? 0;

@@ -2,8 +2,8 @@
  * The process of the master that `drumline serve` runs on one of several machines; run-cluster.ts starts it.
  *
  * Invariant: an empty directory becomes a master only if running masters have added it, or if it creates a new
- * deployment. For the latter it needs a pending request of the command `cluster found`, and every other machine in
- * `masters` must confirm that it runs no master.
+ * deployment. To create a deployment, the directory needs a pending request from the command `cluster found`, and every
+ * other machine in `masters` must confirm that it runs no master.
  */
 import "../process/quiet-grpc.js";
 import { checkSchedules } from "../../../master/loop/index.js";
@@ -44,7 +44,7 @@ const logger = loggerOf(output, values.logLevel);
 
 /**
  * Waits until this master may start. If the running masters have added it as a new member, resolves to their
- * membership. Resolves to undefined if it restarts on its own data, or creates a new deployment.
+ * membership. Resolves to undefined if this master restarts on its own data, or creates a new deployment.
  */
 async function untilMember(
   present: readonly number[],
@@ -81,8 +81,8 @@ async function untilMember(
 }
 
 /**
- * Takes the Raft addresses of masters that do not answer, and returns those at which a master may be running
- * nevertheless. It probes each master's API port, which is the Raft port plus 1.
+ * Returns the addresses at which a master may be running although it does not answer. `raftAddresses` lists the masters
+ * that do not answer. The function probes each master's API port, which is the Raft port plus 1.
  */
 async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
   const vacant = await Promise.all(raftAddresses.map((address) => isNobodyListening(withPortOffset(address, 1))));

@@ -17,8 +17,8 @@ import { checkPort } from "./ports.js";
 
 const PROGRAM = "nats-server";
 /**
- * A shell command that runs the server and stops it when its standard input closes. So the server does not outlive this
- * process, even after SIGKILL.
+ * A shell command that runs the server, and stops the server when the shell's standard input closes. So the server does
+ * not outlive this process, even after SIGKILL.
  */
 const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${PROGRAM} -c "$1"`;
 /** Interval of the check for renewed certificates. Hosts reload their certificates at the same interval. */
@@ -29,8 +29,9 @@ const SYSTEM_FOLDERS = ["/usr/local/sbin", "/usr/sbin"];
 
 /** The settings of one nats-server: where it listens, and with which other servers it forms a cluster. */
 export interface NatsServerOptions {
-  /** Raft addresses of all masters. `own` is the Raft address of the master on this machine. */
+  /** Raft addresses of all masters. */
   readonly masters: readonly string[];
+  /** Raft address of the master on this machine. */
   readonly own: string;
   readonly listenHost: string;
   readonly tls: MutualTls | undefined;
@@ -82,8 +83,8 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
   const routes = others.map((address) => `nats://${withPortOffset(address, NATS_OFFSETS.routes)}`);
-  // NATS servers connect to the servers that they learn of from others. Without `advertise` they would use an IP
-  // address, which the certificates do not contain.
+  // A NATS server learns of further servers from its peers, and connects to them. Without `advertise` it would connect
+  // by IP address, and the certificates do not contain that address.
   const advertise = withPortOffset(own, NATS_OFFSETS.routes);
   return {
     server_name: own,

@@ -1,6 +1,6 @@
 /**
- * Determines whether a deployment survives the loss of any one machine, and what it still lacks for that. It counts the
- * members that vote and run now, not the configured numbers.
+ * Determines whether a deployment survives the loss of any one machine, and what it still lacks for that. The
+ * assessment counts the voting members that are running now, not the configured number of members.
  */
 import type {
   DetailedStatus,
@@ -32,7 +32,7 @@ export interface FaultToleranceStatus {
   readonly complete: boolean;
   readonly masters: { readonly voting: number; readonly wanted: number };
   readonly shards: { readonly safe: number; readonly total: number };
-  /** One sentence for each thing that is missing; empty if it is complete. */
+  /** One sentence for each thing that is missing; empty if `complete` is true. */
   readonly waiting: readonly string[];
 }
 
@@ -45,7 +45,7 @@ export async function fetchDeploymentFacts(admin: MasterClient): Promise<Deploym
   return { masters, replacement, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
 }
 
-/** Returns the machines on which no host is up, among those of the masters whose Raft addresses are `listed`. */
+/** Returns the masters' machines on which no host is up. `listed` has the Raft addresses of the masters. */
 export function absentMachines(listed: readonly string[], hosts: readonly Host[]): string[] {
   const up = new Set(hosts.filter(({ state }) => state === "up").map(({ raftAddress }) => machineOf(raftAddress)));
   return listed.map(machineOf).filter((machine) => !up.has(machine));

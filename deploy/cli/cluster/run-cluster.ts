@@ -1,7 +1,7 @@
 /**
  * `drumline serve` on one machine of a cluster: supervises its hosts and, if the machine is in the list of masters, its
- * master and NATS server. Each is a process of its own, so a command of an object or another state machine that hangs
- * or crashes a host does not affect the master. No child outlives this process.
+ * master and NATS server. Each runs in its own process. So the master is not affected when a host hangs or crashes
+ * because of a command of an object or of another state machine. No child outlives this process.
  */
 import { existsSync } from "node:fs";
 import { MasterClient } from "../../../shared/client/index.js";
@@ -33,7 +33,7 @@ import { progressText } from "./progress.js";
 
 const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
 
-/** The arguments of `serve` when its settings have `masters`, which makes it one machine of a cluster. */
+/** The arguments of `serve` on one machine of a cluster, that is, when the setting `masters` is given. */
 export interface ClusterServeOptions {
   readonly output: Output;
   /** Path of the module of objects. */
@@ -102,7 +102,7 @@ function supervise({ output, lifecycle, logger, stopMs }: Machine, { name, ...ch
   const stop = (): Promise<boolean> => (stopping ??= supervisor.stop(stopMs));
   lifecycle.defer(stop);
   // Stop supervising at the first signal: Ctrl-C also reaches the master and the hosts, which must not be restarted.
-  // NATS stays until they have exited.
+  // The NATS server keeps running until the master and the hosts have exited.
   if (name !== "nats-server") lifecycle.signal.addEventListener("abort", stop);
   // Kill the children on any exit, including the immediate exit after a second signal.
   process.once("exit", () => supervisor.kill());

@@ -15,19 +15,18 @@ const POLL_MS = 500;
  */
 const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
 
-/**
- * The options of `showCluster`. `admin` calls the masters, and `listed` has the Raft addresses of the masters that the
- * settings list.
- */
+/** The options of `showCluster`. */
 export interface StatusOptions {
+  /** The client that calls the masters. */
   readonly admin: MasterClient;
+  /** Raft addresses of the masters, as listed in the settings. */
   readonly listed: readonly string[];
   readonly wait: boolean;
 }
 
 /**
- * Returns exit code 0 only if the deployment survives the loss of a machine. With `wait` it prints a line at each
- * change until then.
+ * Returns exit code 0 only if the deployment survives the loss of a machine. With `wait`, it waits for that state, and
+ * prints a line whenever the status changes.
  */
 export async function showCluster(output: Output, { admin, listed, wait }: StatusOptions): Promise<number> {
   let shown = "";

@@ -7,8 +7,8 @@ const ANSWER_MS = 2_000;
 
 /**
  * True only if the machine refuses a connection to this `host:port`, which proves that nobody listens there. A
- * connection that is closed immediately counts as refused, because that is what a proxy in front of an unused port
- * does, such as a container's.
+ * connection that is closed immediately counts as refused, because a proxy in front of an unused port behaves that way.
+ * A container's proxy is an example.
  */
 export function isNobodyListening(address: string): Promise<boolean> {
   const { host = "", port = 0 } = parseHostPort(address) ?? {};

@@ -14,8 +14,8 @@ export interface Call {
   /** Credentials for clients of hosts. */
   readonly access: Access;
   /**
-   * Closes the client in `admin`. The next use of `admin` creates a new client, for which the addresses of the masters
-   * and the credentials are read again.
+   * Closes the client in `admin`. The next use of `admin` reads the credentials and the masters' addresses again, and
+   * creates a new client.
    */
   disconnect?(): void;
 }

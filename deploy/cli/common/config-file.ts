@@ -46,6 +46,6 @@ function locate(folder: string, path: string): string {
 export function configFileKeys(path: string | undefined): ReadonlyMap<string, FileEntry> {
   const file = readConfigFile(path);
   if (file === undefined) return new Map();
-  // Loaded here because the parser takes a tenth of the start time, and is needed only if there is a file.
+  // Load the YAML parser only now: it takes a tenth of the startup time, and is needed only if there is a file.
   return readEntries(createRequire(import.meta.url)("yaml") as typeof Yaml, file);
 }

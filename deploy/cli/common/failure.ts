@@ -21,13 +21,14 @@ export interface FailureReport {
 
 interface Invocation {
   readonly json: boolean;
-  /** Help of the command that was typed, and the command line that prints it. */
+  /** The help text of the command that was typed. */
   readonly help: string;
+  /** The command line that prints that help text. */
   readonly helpCommand: string;
 }
 
 /**
- * Finds out from the raw arguments which subcommand was typed, and whether --json was given, for reporting an error.
+ * Reads from the raw arguments what an error report needs: which subcommand was typed, and whether --json was given.
  */
 export function parseInvocation(program: Command, args: readonly string[]): Invocation {
   const end = args.indexOf("--");

@@ -24,8 +24,8 @@ export function createShortHostIdReplacer(hosts: readonly NamedHost[]): HostIdRe
 }
 
 /**
- * Returns a replacer for use in sentences, which replaces only the ids of hosts that have a unique name. Other ids stay
- * complete, for example that of a host which shares its name with the host that it has replaced.
+ * Returns a replacer for use in sentences. It replaces a host's id only if the host has a unique name, and leaves other
+ * ids in full. For example, if a host has replaced another host of the same name, its id stays.
  */
 export function createHostIdReplacer(hosts: readonly NamedHost[]): HostIdReplacer {
   const counts = new Map<string | undefined, number>();
