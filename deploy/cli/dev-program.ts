@@ -1,6 +1,6 @@
 /**
- * The entry point with which `drumline dev` starts its processes. It runs the `drumline` command, and on a host also
- * records the source files that are loaded.
+ * The entry point with which `drumline dev` starts its processes. It runs the `drumline` command. In a host process, it
+ * also records which source files are loaded.
  */
 import { appendFileSync } from "node:fs";
 import { dirname, join } from "node:path";

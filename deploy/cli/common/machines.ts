@@ -1,4 +1,4 @@
-/** Machines as operators see them. Hosts with the same label `machine` run on one machine, and fail together. */
+/** Machines as operators see them. Hosts with the same `machine` label run on one machine, and fail together. */
 
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
@@ -18,7 +18,7 @@ export async function hostsOnMachine(admin: MasterClient, machine: string): Prom
   throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is on machine ${JSON.stringify(machine)}, there are: ${names}`);
 }
 
-/** A host's data for the table that has one row per machine. */
+/** The data that one host contributes to the machine table, which has one row per machine. */
 export interface MachineHost extends HostLocation {
   readonly state: string;
   readonly replicas: number;

@@ -13,10 +13,10 @@ import { configFileKeys } from "./config-file.js";
 const DEFAULT_MASTER = "127.0.0.1:7401";
 
 /**
- * Returns the addresses of the admin APIs, in the order in which to try them. If neither `flag` nor the setting
- * `masters` is given, and the data directory has no master's socket, the default address is used. If there is a
- * configuration file with other settings, `note` then gets a warning, because the master at that address may belong to
- * another deployment on this machine.
+ * Returns the addresses of the admin APIs, in the order in which to try them. The default address is used if neither
+ * `flag` nor the setting `masters` is given, and the data directory contains no master socket. In that case, `note`
+ * gets a warning if a configuration file with other settings exists, because the master at the default address may
+ * belong to another deployment on this machine.
  */
 export function masterAddresses(
   flag: string | undefined,
@@ -33,8 +33,8 @@ export function masterAddresses(
 }
 
 /**
- * Parses `--master`, which has addresses of admin APIs or a data directory. In contrast, the setting `masters` has Raft
- * addresses. A master's Raft port is its admin API port minus one.
+ * Parses `--master`, whose value is either a list of admin API addresses or a data directory. In contrast, the setting
+ * `masters` lists Raft addresses. A master's Raft port is its admin API port minus one.
  */
 function listedHere(flag: string, configPath: string | undefined): readonly string[] {
   const addresses = splitList(flag);
@@ -61,8 +61,8 @@ function mastersOfDirectory(data: string, configPath: string | undefined): reado
 }
 
 /**
- * Returns the deployment id if the directory belongs to a deployment of several machines, and otherwise undefined. It
- * reads serve.json itself, because importing `readServeFile` would load the code of a host.
+ * Returns the deployment id if the directory belongs to a deployment of several machines, and otherwise undefined. This
+ * function reads serve.json directly, because importing `readServeFile` would load the code of a host.
  */
 function clusterIdOf(data: string): number | undefined {
   try {
@@ -74,7 +74,7 @@ function clusterIdOf(data: string): number | undefined {
   }
 }
 
-/** The Raft addresses in the setting `masters`; empty without it. */
+/** Returns the Raft addresses in the setting `masters`, or an empty list if that setting is absent. */
 export function configuredMasters(configPath: string | undefined): readonly string[] {
   return listedMasters(configFileKeys(configPath)) ?? [];
 }

@@ -1,6 +1,6 @@
 /**
- * `object status`, and the connection that `object` commands use to reach a running keyspace. They get the host
- * addresses from the masters and call the hosts directly.
+ * Implements `object status`, and the connection that `object` commands use to reach a running keyspace. These commands
+ * get the host addresses from the masters and call the hosts directly.
  */
 import { connect, type FailingTask, type FeedClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { pluralize } from "../../../shared/text/count.js";

@@ -8,7 +8,7 @@ import { escapeControlChars } from "./escape.js";
 
 export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 
-/** Interval at which a waiting command asks the masters. */
+/** Interval at which a CLI command polls the masters while it waits. */
 export const POLL_MS = 1_000;
 
 /** Options for a wait without a time limit. The wait still fails like every other command when no master answers. */
@@ -17,9 +17,11 @@ export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true 
 /** Prints the output of a CLI command: results on stdout, as text or JSON, and remarks on stderr. */
 export class Output {
   readonly json: boolean;
-  /** Replaces host ids by names in a text from the masters. It has an effect only after `learnNames`. */
+  /** Replaces host ids with host names in a string from the masters. Has an effect only after `learnNames` has run. */
   named = (text: string): string => text;
-  /** If this answer of the masters contains a host id, fetches the host names that `named` needs. Never fails. */
+  /**
+   * Fetches the host names that `named` needs, if the given answer from the masters contains a host id. Never fails.
+   */
   learnNames = async (_answer: unknown): Promise<void> => {};
   readonly #colours: boolean;
 
@@ -43,7 +45,7 @@ export class Output {
     process.stdout.write(end);
   }
 
-  /** Writes a remark for people to stderr. */
+  /** Writes a human-readable remark to stderr. */
   note(text: string): void {
     process.stderr.write(`${text}\n`);
   }

@@ -13,13 +13,13 @@ import {
 } from "../../../shared/config/index.js";
 import { readConfigFile } from "./config-file.js";
 
-/** The parsed options of a command line, by their names in camel case. */
+/** The parsed options of a command line. The keys are the option names in camel case. */
 export type Flags = Readonly<Record<string, unknown>>;
 
 /** The type of the function `addSettings`, which adds a command-line option for each setting of a process. */
 export type SettingsOptionAdder = (command: Command, kind: ProcessKind) => Command;
 
-/** Adds one option per setting, and shorter forms of some. */
+/** Adds one command-line option per setting, and shorter forms of some of these options. */
 export function addSettings(command: Command, kind: ProcessKind): Command {
   for (const { flag, help, defaultText } of settingsOf(kind)) {
     // The default appears only in the help text. If the option itself had a default, that value would override the
@@ -59,7 +59,7 @@ export function loadSettings<Kind extends ProcessKind>(
   const sources = { env: process.env, file: readConfigFile(configPath) };
   const added: Record<string, unknown> = {};
   if (Array.isArray(label)) added["labels"] = label.join(",");
-  // Hosts started with --app-module always have the built-in apps, even if the file lists only others.
+  // Hosts started with --app-module always have the built-in apps, even if the config file lists only other apps.
   if (Array.isArray(appModule)) added["apps"] = [long["apps"] ?? DEFAULT_APPS.join(","), ...appModule].join(",");
   const loaded = loadConfig(kind, { ...sources, flags: { ...long, ...added } });
   if (kind === "master" || Object.keys(added).length === 0) return loaded;

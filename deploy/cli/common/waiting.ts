@@ -1,4 +1,4 @@
-/** Prints the progress of a long command to stderr, and what it waits for. */
+/** Reports on stderr how far a long command has progressed, and what the command is waiting for. */
 
 import { sleep } from "../../../shared/env/real-env.js";
 import { escapeControlChars } from "./escape.js";
@@ -17,7 +17,7 @@ export class WaitReporter {
     this.#output = output;
   }
 
-  /** Prints at most one line in two seconds, and so nothing during a short command. */
+  /** Prints at most one line every two seconds, so a short command prints no progress. */
   progress(text: string): void {
     if (performance.now() - this.#atMs >= LINE_MS) this.#say(text);
   }

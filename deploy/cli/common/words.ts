@@ -1,6 +1,6 @@
 /**
- * Parses the names that people use on the command line: hosts, numbers, durations. All commands use these
- * functions, so that they accept the same forms. An error names the wrong word and how to find a valid one.
+ * Parses the names that people use on the command line: hosts, numbers, durations. All commands use these functions, so
+ * that they accept the same forms. An error message names the invalid argument, and says how to find a valid value.
  */
 
 import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
@@ -9,7 +9,7 @@ import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/input/bandwidth.
 import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
 
-/** Parses an id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
+/** Parses an id that is written in digits and is at most 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseIdArgument(name: string, word: string): number {
   if (/^\d+$/.test(word) && Number.isSafeInteger(Number(word))) return Number(word);
   throw invalid(mismatch(name, word, "an id"));

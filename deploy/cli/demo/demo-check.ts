@@ -15,11 +15,14 @@ export interface HostRead {
 
 /** The result of comparing the recorded outcomes of writes with the values that were read back. */
 export interface WriteCheck {
-  /** Acknowledged writes that are missing in an answer. */
+  /** Number of acknowledged writes that are missing from the values read through at least one host. */
   readonly lost: number;
-  /** Values that were read although they are duplicates, were refused, were never written, or belong to another key. */
+  /**
+   * Number of values that were read back but are wrong: they are duplicates, were refused, were never written, or
+   * belong to another key.
+   */
   readonly double: number;
-  /** Writes with an unknown outcome that were applied. */
+  /** Number of writes whose outcome was unknown, but which were applied. */
   readonly unknownApplied: number;
   /**
    * Number of acknowledged writes that could be checked only through the host that acknowledged them, because no other
@@ -91,7 +94,7 @@ export function parseValues(text: string): number[] {
 /** State hash of one replica, as reported by its host. */
 export interface ReplicaHash {
   readonly hostId: string;
-  /** "index:hash". */
+  /** Has the format "index:hash". */
   readonly stateHash: string;
 }
 

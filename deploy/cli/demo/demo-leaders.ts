@@ -1,6 +1,6 @@
 /**
- * Tracks the leader of every shard through one stream of leader updates per host. A stream that ends is opened again,
- * and until then writers do not use its host.
+ * Tracks the leader of every shard through one stream of leader updates per host. When a host's stream ends, it is
+ * reopened. Until the stream is open again, writers do not use that host.
  */
 import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
@@ -14,7 +14,7 @@ export interface LeaderRow {
 
 const RECONNECT_MS = 100;
 
-/** Addresses in the order in which to try them, the leader's first. */
+/** Returns the host addresses in the order in which to try them. The leader's address comes first. */
 export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
   let newest: LeaderRow | undefined;
   for (const row of rows.values()) {

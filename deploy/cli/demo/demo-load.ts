@@ -8,20 +8,20 @@ import { ShardLeaderTracker } from "./demo-leaders.js";
 import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
 
 /**
- * Timeout of a write. It is long, so that a slow answer still counts. It does not affect the measured gaps between
- * writes, because a writer starts another write without waiting for this timeout, as long as fewer than `IN_FLIGHT_MAX`
+ * Timeout of a write. The timeout is long, so that a slow answer still counts. It does not affect the measured gaps
+ * between writes: a writer starts another write without waiting for the timeout, as long as fewer than `IN_FLIGHT_MAX`
  * writes are in flight (see `HEDGE_MS` in demo-writer.ts).
  */
 const WRITE_TIMEOUT_MS = 3_000;
 /**
- * Minimum interval between the writes of a shard. It grows with the number of shards, because the hosts need CPU time
- * for repairs, too.
+ * Minimum interval between the writes of a shard. The actual interval grows with the number of shards, because the
+ * hosts need CPU time for repairs, too.
  */
 const PACE_MS = 20;
 const PACE_MS_PER_SHARD = 4;
 /**
  * Maximum interval between the writes of a shard. The demo measures a shard's outages as the gaps between its
- * acknowledged writes. With a longer interval, these gaps would show the interval instead.
+ * acknowledged writes. With a longer interval, these gaps would measure the interval instead of the outages.
  */
 const PACE_MAX_MS = 200;
 
@@ -32,8 +32,9 @@ export interface LoadTotals {
   readonly refusals: number;
   /** The longest time without an acknowledged write, over all shards. */
   readonly maxGapMs: number;
-  /** The shard that had the gap `maxGapMs`, and the time at which that gap ended (from `performance.now`). */
+  /** The shard that had the gap `maxGapMs`. */
   readonly maxGapShardId: number;
+  /** The time at which the gap `maxGapMs` ended (from `performance.now`). */
   readonly maxGapEndedMs: number;
 }
 

@@ -14,7 +14,7 @@ export interface HostLine {
 export interface ShardLine {
   readonly shardId: number;
   readonly state: string;
-  /** One per member: the number of its host, and its state. */
+  /** One entry per member, with the number of the member's host and the member's state. */
   readonly members: readonly { readonly host: string; readonly is: "leader" | "running" | "missing" }[];
 }
 
@@ -80,8 +80,8 @@ export function renderStatus(status: StatusSnapshot, paint: Paint, { columns, ro
 }
 
 /**
- * Formats one shard, for example "12 healthy ●1 ○4 ✗5". The first number is the shard id, and the others are hosts: ●
- * has the leader, ○ a follower, and ✗ a member that does not run.
+ * Formats one shard, for example "12 healthy ●1 ○4 ✗5". The first number is the shard id, and the others are host
+ * numbers. ● marks the leader's host, ○ a follower's host, and ✗ the host of a member that is not running.
  */
 function renderShard(shard: ShardLine, paint: Paint): string {
   const members = shard.members.map(({ host, is }) => {

@@ -10,14 +10,13 @@ export interface DemoReport {
   readonly repairedMs: number;
   /** Time from the kill of the leading master until another master leads and plans. */
   readonly masterFailoverMs: number;
-  /** Operations that were open when the master was killed, and how many of them the next leader finished. */
+  /** Number of operations that were open when the master was killed. */
   readonly operationsAtFailover: number;
+  /** How many of the `operationsAtFailover` operations the next leading master finished. */
   readonly operationsContinued: number;
   /** Time from the restart of the killed host until its old replicas are removed. */
   readonly cleanedMs: number;
-  /**
-   * Time from the moment at which the state machines of a host hang until none of its replicas is a member any more.
-   */
+  /** Time from when a host's state machines begin to hang until none of that host's replicas is a member any more. */
   readonly hangRepairedMs: number;
   /** Longest time without an acknowledged write after the state machines began to hang. */
   readonly hangWriteGapMs: number;
@@ -34,7 +33,7 @@ export interface DemoReport {
   readonly electionTimeoutMs: number;
   readonly ackedWrites: number;
   readonly unknownWrites: number;
-  /** Writes with an unknown outcome that were applied. */
+  /** Number of writes whose outcome was unknown, but which were applied. */
   readonly unknownApplied: number;
   readonly lostWrites: number;
   readonly doubleWrites: number;
@@ -47,7 +46,7 @@ export interface DemoReport {
 /** Whether the demo has passed, and if not, why. */
 export interface Verdict {
   readonly ok: boolean;
-  /** One line each; empty if `ok` is true. */
+  /** One line per problem. The list is empty if `ok` is true. */
   readonly problems: readonly string[];
 }
 

@@ -1,8 +1,8 @@
 /**
  * The steps of the demo: start everything, write, kill a NodeHost, kill the leading master while operations are open,
  * wait for the repair, restart the killed processes, let the state machines of a host hang, wait for that repair, and
- * check every write. Each step is one method. A step that may time out without failing the demo is shown as failed and
- * measured as -1.
+ * check every write. Each step is one method. Some steps may time out without failing the demo. After a timeout, such a
+ * step is shown as failed, and its duration is -1.
  */
 
 import { errorText } from "../../../shared/errors.js";
@@ -21,7 +21,7 @@ export interface StoryOptions {
   readonly hosts: number;
   readonly shards: number;
   readonly voters: number;
-  /** Time of silence in milliseconds after which a host's replicas are replaced. Passed to hosts and masters. */
+  /** How long a host may be silent before its replicas are replaced, in milliseconds. Passed to hosts and masters. */
   readonly downAfterMs: number;
 }
 
@@ -39,8 +39,8 @@ const ELECTION_TIMEOUT_MS = 500;
 const START_LIMIT_MS = 60_000;
 const WARM_WRITES_PER_SHARD = 25;
 /**
- * If fewer writes are acknowledged after the last repair, the clients keep writing for up to 30 s to reach this number,
- * so that a slow machine also has enough writes to check.
+ * The target number of acknowledged writes. If the total is still lower after the last repair, the clients keep writing
+ * for up to 30 s to reach it, so that even a slow machine has enough writes to check.
  */
 const WRITES_MIN = 2_000;
 const NOT_MEASURED = -1;
@@ -142,7 +142,7 @@ export class DemoStory {
   }
 
   /**
-   * Chooses the master whose dashboard the user is shown. It is a follower, because the leading master will be killed.
+   * Chooses which master's dashboard to show to the user. Picks a follower, because the leading master will be killed.
    */
   async #chooseDashboard(): Promise<void> {
     const leader = await this.#limit.until("a master leads", () => this.#leadingMaster(() => true), {
@@ -276,7 +276,7 @@ export class DemoStory {
 
   /**
    * Makes the state machines of the busiest host hang. The host continues reporting and voting, but applies nothing
-   * (demo-app.ts). Resolves to the time until its replicas were replaced. A restart then fixes it.
+   * (demo-app.ts). Resolves to the time until the host's replicas were replaced. A restart then clears the hang.
    */
   async #hangHost(): Promise<number> {
     const { victim, leaders } = await this.#busiestHost();
@@ -363,7 +363,10 @@ export class DemoStory {
     return this.#shardIds.map((shardId) => votersIfFullyReplicated(shardId, this.#options.voters, infos));
   }
 
-  /** True if all shards have all their voters. Otherwise throws the first reason, so that a timeout can report it. */
+  /**
+   * Returns true if all shards have all their voters. Otherwise throws an error that says why the first failing shard
+   * is not fully replicated, so that a timeout can report the reason.
+   */
   async #isFullyReplicated(): Promise<boolean> {
     const why = (await this.#replication()).find((state) => typeof state === "string");
     if (typeof why === "string") throw new Error(why);

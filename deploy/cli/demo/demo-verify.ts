@@ -160,7 +160,7 @@ export interface ReplicaComparisonOptions {
   readonly limitMs: number;
   /** API addresses of all live hosts. */
   addresses(): readonly string[];
-  /** Called with the reason if the result is false. */
+  /** Called with the reason if `replicasEqual` resolves to false. */
   problem(text: string): void;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Output of the demo: finished phases, and on a terminal a live table below them. With --json it uses stderr, because
- * stdout is for the report.
+ * Output of the demo: finished phases, and on a terminal a live table below them. With --json this output goes to
+ * stderr, because stdout is for the report.
  */
 import { stripVTControlCharacters } from "node:util";
 import {

@@ -47,8 +47,9 @@ export class ShardLedger {
   acked = 0;
   unknown = 0;
   refusals = 0;
-  /** Largest time without an acknowledgement, and the time at which it ended. */
+  /** The longest time without an acknowledgement. */
   maxGapMs = 0;
+  /** The time at which the gap `maxGapMs` ended. */
   maxGapEndedMs = 0;
   readonly #keepsFates: boolean;
   #lastAckMs: number;
@@ -105,7 +106,9 @@ export class ShardWriter {
     this.ledger = new ShardLedger(shardId, port.now(), keepsFates);
   }
 
-  /** Starts the next write, unless the last one has been waiting for less than HEDGE_MS. Must be called regularly. */
+  /**
+   * Starts the next write, unless the previous write has been waiting for less than HEDGE_MS. Must be called regularly.
+   */
   nudge(): void {
     if (this.#stopped || this.#waiting.size >= IN_FLIGHT_MAX) return;
     if (this.#waiting.size > 0 && this.#port.now() - this.#lastStartMs < HEDGE_MS) return;

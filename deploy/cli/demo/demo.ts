@@ -18,11 +18,14 @@ import { DemoStory, type StoryOptions } from "./demo-story.js";
 import { createDemoView, type DemoView } from "./demo-view.js";
 
 export interface DemoOptions extends StoryOptions {
-  /** End after the check. Otherwise the deployment keeps running. */
+  /** If true, the demo exits after it has checked the writes. If false, the deployment keeps running. */
   readonly once: boolean;
   /** Write the report as one JSON object to the last line of stdout, and progress to stderr. */
   readonly json: boolean;
-  /** Directory for data and logs, which is kept. Default: a temporary one, which is removed unless the demo failed. */
+  /**
+   * Directory for data and logs, which is kept after the demo. By default the demo uses a temporary directory, and
+   * removes it unless the demo failed.
+   */
   readonly keep?: string | undefined;
 }
 

@@ -10,7 +10,7 @@ import { childEnvironment } from "../local/child-process.js";
 import type { LoadedFile } from "./loaded-files.js";
 
 const PROGRAM = fileURLToPath(new URL("./check-program.js", import.meta.url));
-/** Limit for a module that hangs; far longer than a slow machine needs. */
+/** Timeout for loading the module, in case it hangs. The timeout is far longer than a slow machine needs. */
 const LIMIT_MS = 120_000;
 
 /** A module that hosts can load. */

@@ -1,7 +1,8 @@
 /**
  * The directory of `drumline dev --data`, which keeps the master's and the hosts' data from one start to the next.
  *
- * Invariant: nothing is written into a directory that has other files, and dev.json is durable before any data.
+ * Invariant: nothing is written into a directory that has unrelated files, and dev.json is durable before any data is
+ * written.
  */
 import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -20,7 +21,10 @@ import { createRealFiles } from "../../../shared/files/real-files.js";
 import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
 
 const DEV_FILE = "dev.json";
-/** A directory with only these names counts as new. An interrupted first start leaves some of them. */
+/**
+ * A directory counts as new if all its file names match this pattern. An interrupted first start leaves some such files
+ * behind.
+ */
 const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
 /** How long to wait for the child processes of a killed `drumline dev` to exit and release their directories. */
 const ORPHANS_MS = 60_000;

@@ -20,7 +20,7 @@ export class DevHosts {
     this.#stop = stop;
   }
 
-  /** Hosts that have exited by themselves, for example because a command did not return, or that could not start. */
+  /** Hosts that could not start, or that exited by themselves (for example because a command did not return). */
   get ended(): Member[] {
     return this.#cluster.hosts.filter(({ process }) => !process.running);
   }

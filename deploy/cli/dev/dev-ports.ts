@@ -5,11 +5,11 @@ import { claimPorts, freePortTriples } from "../local/ports.js";
 /** The first port that `drumline dev` uses if `--ports` is not given. */
 export const DEFAULT_PORT = 7_800;
 /**
- * Distance between the first ports of two processes. Several hosts on one machine (the setting `instances`) are the
- * same distance apart.
+ * Distance between the first port of one process and the first port of the next. The setting `instances`, which runs
+ * several hosts on one machine, uses the same distance.
  */
 const STEP = 10;
-/** Offset of a host's port for objects over HTTP. It follows those of Raft, gRPC and health. */
+/** Offset of the port on which a host serves objects over HTTP. It follows the Raft, gRPC and health ports. */
 const OBJECTS = 3;
 const HOSTS = [0, STEP, 2 * STEP];
 const MASTER = 3 * STEP;
@@ -24,8 +24,8 @@ const BLOCKS = 20;
 const LAST_PORT = 65_535 - MARK;
 
 /**
- * The ports of `drumline dev`. Each process uses three consecutive ports, of which `masters` and `hosts` list the
- * first. `objects` lists the port on which each host serves objects over HTTP.
+ * The ports of `drumline dev`. Each process uses three consecutive ports. `masters` and `hosts` list the first port of
+ * each process. `objects` lists the port on which each host serves objects over HTTP.
  */
 export interface DevPorts {
   readonly masters: readonly number[];
