@@ -23,7 +23,7 @@ import {
 } from "../common/words.js";
 import { waitForOperation } from "./show.js";
 
-/** The command-line flags that commands which change the deployment have in common. */
+/** The common flags of the commands that change the deployment. */
 export interface AdminRequestFlags {
   readonly reason?: string;
   readonly dryRun?: boolean;
@@ -34,7 +34,7 @@ export interface AdminRequestFlags {
 
 /** The flags of the commands that change hosts, such as `host drain`. */
 export interface HostFlags extends AdminRequestFlags {
-  /** The name of a machine. The command applies to all hosts on it, in addition to the hosts that are named. */
+  /** A machine name. The command applies to all hosts on that machine, as well as to the hosts given as arguments. */
   readonly machine?: string;
 }
 
@@ -63,8 +63,8 @@ export interface AdoptFlags extends AdminRequestFlags {
 }
 
 /**
- * Returns the request option that carries --reason, which the masters record in their history. `MasterClient` adds who
- * has run the command.
+ * Converts the flag --reason into a request option. The masters record the reason in their history. `MasterClient` adds
+ * the author (who ran the command).
  */
 export function audit(flags: Pick<AdminRequestFlags, "reason">): { readonly reason: string } {
   return { reason: flags.reason ?? "" };
@@ -133,7 +133,7 @@ export async function printPlan(output: Output, result: AdminRequestResult): Pro
   else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
 }
 
-/** Drains hosts. With --wait it prints a line whenever a member has left them. */
+/** Drains hosts. With --wait, prints a line whenever a shard member has left one of these hosts. */
 export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
   const { output, admin } = call;
   const hostIds = await requestState(call, { words, wanted: "draining", flags }, (ids, options) =>
@@ -151,7 +151,7 @@ export async function drainHosts(call: Call, words: readonly string[], flags: Ho
   await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
 }
 
-/** Ends a drain or a maintenance of hosts, which returns them to normal use. */
+/** Returns hosts to normal use by ending their drain or maintenance. */
 export async function undrainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
   await requestState(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
 }
@@ -170,7 +170,7 @@ const CERTIFICATE_STAYS =
 export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
   const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
   await requestState(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
-  // The removal is done, so a failure of this request must not fail the command.
+  // The removal is done, so a failure of the status request must not fail the command.
   const status = await call.admin.detailed.status().catch(() => undefined);
   if (status?.certificates !== undefined) call.output.note(CERTIFICATE_STAYS);
   return reportConfirmation(call.output, flags);
@@ -255,7 +255,7 @@ export async function deleteShard({ output, admin }: Call, word: string, flags: 
 /** Maps option names to the field names in the `--json` output, where the two differ. */
 const FIELDS: Readonly<Record<string, string>> = { nonVoters: "nonVotings", place: "placement" };
 
-/** Changes the named shard, or all that match the selection. */
+/** Changes the shard that `word` names, or all shards that match the --all-* flags. */
 export async function changeShard(
   { output, admin }: Call,
   word: string | undefined,
@@ -301,7 +301,7 @@ export interface MoveFlags extends AdminRequestFlags {
   readonly to: string;
 }
 
-/** Moves a replica to another host. With --wait the exit code is 1 unless the move was done. */
+/** Moves a replica to another host. With --wait, the exit code is 1 if the move does not succeed. */
 export async function moveReplica(
   { output, admin }: Call,
   word: string,
@@ -322,7 +322,7 @@ export interface LeadFlags extends AdminRequestFlags {
   readonly on: string;
 }
 
-/** Transfers the leadership of a shard, and waits until the chosen replica leads, for at most --timeout. */
+/** Transfers the leadership of a shard, and waits up to --timeout for the chosen replica to become the leader. */
 export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {
@@ -346,7 +346,7 @@ export interface LimitFlags extends AdminRequestFlags {
   readonly reset?: boolean;
 }
 
-/** `drumline scheduler limits`: shows or changes the masters' limits of concurrent work and snapshot bandwidth. */
+/** `drumline scheduler limits`: shows or changes the masters' limits on concurrent work and snapshot bandwidth. */
 export async function changeLimits({ output, admin }: Call, flags: LimitFlags): Promise<void> {
   const { snapshotBandwidth } = flags;
   const limits = {

@@ -1,4 +1,4 @@
-/** `--wait` of the commands that create shards: waits until each shard has a leader. */
+/** Implements `--wait` for the commands that create shards. The command waits until each shard has a leader. */
 import type { Command } from "commander";
 import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
@@ -6,7 +6,7 @@ import type { Call } from "../common/call.js";
 import type { Output } from "../common/output.js";
 import { WaitReporter } from "../common/waiting.js";
 
-/** The flags that decide whether a command waits until the shards that it creates have a leader. */
+/** These flags decide whether a command waits until its new shards have a leader. */
 export interface WaitFlags {
   readonly wait?: boolean;
   readonly dryRun?: boolean;
@@ -39,8 +39,8 @@ export function shouldWait(output: Output, { wait, dryRun }: WaitFlags): boolean
 }
 
 /**
- * Polls until every new shard has a leader, and prints what they are waiting for. Shards that `readShards` omits are
- * healthy. Rejects with DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
+ * Polls until every new shard has a leader, and prints what the shards are waiting for. If `readShards` omits a shard,
+ * that shard counts as healthy. Rejects with DL_ERR_SHARD_NOT_FOUND if a shard is deleted meanwhile.
  */
 export async function untilCreated(
   { output, admin }: Pick<Call, "output" | "admin">,
@@ -55,8 +55,8 @@ export async function untilCreated(
     const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
     const [first] = left;
     if (first === undefined) return "";
-    // Here the id 0 is a placeholder for a shard that the masters have not created yet. It has no specific reason
-    // for its delay, so show the reason from the masters' status if there is one.
+    // Here the id 0 is a placeholder for a shard that the masters have not created yet. A placeholder has no specific
+    // reason for its delay, so show the reason from the masters' status if there is one.
     const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
     return `${left.length} of the shards: ${reason}`;
   };

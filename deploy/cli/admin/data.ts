@@ -24,7 +24,9 @@ import type { Output } from "../common/output.js";
 import { parseIdArgument } from "../common/words.js";
 import { confirmationExitCode, isDryRun } from "./changes.js";
 
-/** The flags that locate a host's data and log directories, in all `drumline data` commands except `checkdisk`. */
+/**
+ * The flags that locate a host's data and log directories. Every `drumline data` command has them, except `checkdisk`.
+ */
 export interface DataFlags {
   readonly data: string;
   readonly walDir?: string;
@@ -85,7 +87,9 @@ export async function runInspect(output: Output, flags: DataFlags): Promise<numb
   return code;
 }
 
-/** Recovers a shard from a lost quorum, by shrinking its membership in a stopped host's data directory. */
+/**
+ * Recovers a shard that has lost its quorum, by shrinking the shard's membership in a stopped host's data directory.
+ */
 export async function runShrink(output: Output, flags: ShrinkFlags): Promise<number> {
   const report = await shrinkToSurvivors({
     ...placeOf(flags),

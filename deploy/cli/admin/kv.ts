@@ -1,6 +1,6 @@
 /**
- * `drumline kv`: reads and writes keys of a shard with the app kv. The masters provide the addresses of its hosts. With
- * --api a given host is asked directly, and no master is needed.
+ * `drumline kv`: reads and writes the keys of a shard that runs the `kv` app. The masters provide the addresses of the
+ * shard's hosts. With --api, the command calls the given host directly and needs no master.
  */
 
 import { readFileSync } from "node:fs";
@@ -37,7 +37,7 @@ export interface KvCall {
   readonly verb: "put" | "get" | "delete" | "cas" | "append";
   readonly shard: string;
   readonly key: string;
-  /** Undefined: the value is in the file given by --file. */
+  /** Undefined if the value comes from the file given by --file. */
   readonly value: string | undefined;
   readonly flags: KvFlags;
   readonly access: Access;
@@ -76,7 +76,7 @@ export interface KvListCall {
   readonly timeoutMs: number;
 }
 
-/** Prints pairs in byte order of their keys. Without --limit all pairs are read, page by page. */
+/** Prints key-value pairs in the byte order of their keys. Without --limit, reads all pairs, page by page. */
 export async function listKv(output: Output, admin: MasterClient, call: KvListCall): Promise<void> {
   const { shard, prefix, flags, timeoutMs } = call;
   const limit = flags.limit === undefined ? Number.POSITIVE_INFINITY : count("limit", flags.limit);
@@ -108,7 +108,7 @@ function keyFields(key: Uint8Array): { readonly key: string | null; readonly key
   return { key: value, ...(valueBase64 === undefined ? {} : { keyBase64: valueBase64 }) };
 }
 
-/** Escapes control characters, so that each pair is one line with one tab. */
+/** Escapes control characters, so that each key-value pair is printed as one line with exactly one tab. */
 function shownText(bytes: Uint8Array): string {
   return escapeControlChars(new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes));
 }
@@ -204,7 +204,10 @@ function extraOf({ verb }: KvCall, answer: { readonly value: number; readonly da
   return {};
 }
 
-/** The value from the command line or from a file; `-` is standard input. Throws DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Reads the value from the command line or from a file. `--file -` means standard input. Throws
+ * DL_ERR_INVALID_ARGUMENT.
+ */
 export function readValueArgument({ verb, value, flags }: Pick<KvCall, "verb" | "value" | "flags">): Uint8Array {
   if (verb === "delete") return kvBytes("");
   if ((value === undefined) === (flags.file === undefined)) {

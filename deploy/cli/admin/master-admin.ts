@@ -33,8 +33,8 @@ export async function removeMaster(call: Call, word: string, flags: MasterChange
 /**
  * Replaces a master. The order of the steps depends on the case:
  * - If the new master has a different address, it normally joins and becomes a voter before the old master is removed.
- * - If the old master is dead and the new vote would raise the quorum, the dead master is removed before the new one
- *   votes. For example, adding a fourth voter to three raises the quorum from 2 to 3.
+ * - If the old master is dead and the new voter would raise the quorum, the dead master is removed before the new one
+ *   becomes a voter. For example, adding a fourth voter to three raises the quorum from 2 to 3.
  * - If the address is the same, as after the loss of a disk, the old master is removed first, because an address can
  *   belong to only one member.
  */
@@ -62,7 +62,7 @@ export async function replaceMaster(
   } else {
     const removesFirst = await isRemovedFirst(call, old);
     // With `removesFirst`, remove the old master right after adding the new one. The removal cannot wait until the new
-    // master has caught up: the leader then promotes it automatically, which would raise the quorum.
+    // master has caught up: the leader then promotes the new master automatically, which would raise the quorum.
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
@@ -78,8 +78,8 @@ export async function replaceMaster(
 }
 
 /**
- * Returns the end of a hint on how to start a new master. It names both `drumline serve` and `drumline master`, because
- * the command cannot know how the deployment runs its masters.
+ * Returns the last part of the hint that says how to start a new master. The hint names both `drumline serve` and
+ * `drumline master`, because this process cannot know how the deployment runs its masters.
  */
 function howToStart(raftAddress: string): string {
   const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
@@ -87,9 +87,9 @@ function howToStart(raftAddress: string): string {
 }
 
 /**
- * True if the old master must be removed before its replacement votes: it is unreachable, and the number of voters is
- * odd, so that one more voter would raise the quorum. The status is fetched twice, because a leader that has just been
- * elected has not heard from the others yet, and so lists them as unreachable.
+ * True if the old master must be removed before its replacement becomes a voter. That is the case if the old master is
+ * unreachable and the number of voters is odd, so that one more voter would raise the quorum. The status is fetched
+ * twice, because a newly elected leader has not heard from the other masters yet, and so lists them as unreachable.
  */
 async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {

@@ -1,9 +1,9 @@
 /**
- * `drumline master recover`: restores shard 0 after it permanently lost its quorum. `--survivor` reduces it to one
- * stopped master, in that master's directory. `--from` rebuilds it from a backup in an empty directory. Both increase
- * the lineage. The master that is then started on the directory only observes, until the operator runs the command with
- * `--confirm`. At that point the masters take over (adopt) the shards that were created after the backup, and plan
- * repairs and moves again. Further masters are added with `drumline master add`.
+ * `drumline master recover`: restores shard 0 after it permanently lost its quorum. `--survivor` works on the directory
+ * of one stopped master, and makes that master the only member. `--from` uses a backup to rebuild shard 0 in an empty
+ * directory. Both flags increase the lineage. A master is then started on the directory, but it only observes until the
+ * operator runs the command with `--confirm`. At that point the masters take over (adopt) the shards that were created
+ * after the backup, and plan repairs and moves again. Further masters are added with `drumline master add`.
  */
 import { existsSync } from "node:fs";
 import { join } from "node:path";
@@ -28,8 +28,8 @@ export interface RecoverFlags extends AdminRequestFlags {
 }
 
 /**
- * Runs the form of the command that the flags select. `settings` are those of the master that will run in the
- * directory.
+ * Runs `drumline master recover` with --from, --survivor or --confirm. `settings` configures the master that will run
+ * in the data directory.
  */
 export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
@@ -61,8 +61,8 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
 }
 
 /**
- * Returns a replica id for the rebuilt master. It is above all master ids at the time of the backup. The gap of
- * `IDS_APART` makes it probably also higher than the ids that were assigned after the backup.
+ * Returns a replica id for the rebuilt master. The id is higher than every master id at the time of the backup. Because
+ * of the gap `IDS_APART`, it is probably also higher than any id assigned after the backup.
  */
 async function freeId(from: string): Promise<number> {
   const used = await exportedIds(from);

@@ -1,11 +1,11 @@
 /**
  * `drumline recover`: shows the state of shards that lost their quorum, asks for a confirmation, and follows the
  * recovery. The operator either types the confirmation, or passes the hash of the plan with --yes. The masters complete
- * the recovery even if this process exits. `drumline op list` then shows its operations, and the next
+ * the recovery even if this process exits. `drumline op list` then shows the recovery's operations, and the next
  * `drumline recover` shows the shards whose recovery was not started.
  *
- * A plan file, which --out writes, contains the plan as JSON. People can review it, and --plan reads it to recover the
- * same shards from the same surviving replicas. The masters use the hash to check that the plan is still valid.
+ * --out writes the plan to a JSON file, which people can review. --plan reads that file, and recovers the same shards
+ * from the same surviving replicas. The masters use the plan's hash to check that the plan is still valid.
  */
 
 import { readFile, writeFile } from "node:fs/promises";
@@ -27,7 +27,7 @@ export interface RecoverShardFlags extends Omit<AdminRequestFlags, "yes"> {
   readonly giveUp?: string;
   readonly out?: string;
   readonly plan?: string;
-  /** The hash of the plan, which a dry run prints. Passing it confirms that plan without a prompt. */
+  /** The plan's hash, as printed by a dry run. Passing the hash confirms that plan without a prompt. */
   readonly yes?: string;
 }
 
@@ -61,7 +61,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   const planHash = file?.planHash ?? flags.yes ?? preview.planHash;
   if (flags.yes === undefined) await confirm(preview.shards.length);
   else if (flags.yes !== planHash) throw invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
-  // Names exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
+  // Request exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = preview.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
   const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
@@ -77,8 +77,8 @@ function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[]
 }
 
 /**
- * Asks for confirmation. The operator must type the number of shards instead of "y", which ensures that the number was
- * read.
+ * Asks for confirmation. The operator must type the number of shards instead of "y". This ensures that the operator has
+ * read the number.
  */
 async function confirm(shards: number): Promise<void> {
   const words = `recover ${shards}`;

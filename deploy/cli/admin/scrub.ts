@@ -12,8 +12,8 @@ export interface ScrubFlags extends AdminRequestFlags {
 }
 
 /**
- * Scrubs the named shards, or all if none is named. Returns exit code 1 if states differ, data is damaged, or the scrub
- * is incomplete.
+ * Scrubs the named shards, or all shards if none is named. Returns exit code 1 if replica states differ, data is
+ * damaged, or the scrub is incomplete.
  */
 export async function scrubShards(call: Call, words: readonly string[], flags: ScrubFlags): Promise<number> {
   const { output, admin } = call;

@@ -11,8 +11,8 @@ export interface DefaultsFlags extends MemberFlags, AdminRequestFlags {
 }
 
 /**
- * Adds the options for member counts and placement to a command. They have no default values, because the masters fill
- * in those that are absent.
+ * Adds the options for member counts and placement to a command. The options have no default values, because the
+ * masters fill in any missing value.
  */
 export function withMemberFlags(command: Command): Command {
   return command

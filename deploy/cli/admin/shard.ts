@@ -154,7 +154,7 @@ export interface ExportFlags {
   readonly api?: string;
 }
 
-/** Asks a host of the shard to write a snapshot to a directory on its machine. */
+/** Asks one of the shard's hosts to write a snapshot to a directory on that host's machine. */
 export async function exportShard(
   { output, admin, access, timeoutMs }: Call,
   shard: string,

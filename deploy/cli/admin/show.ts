@@ -81,8 +81,8 @@ function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][numbe
   const { name, shards, shardsReported, objects, problems } = keyspace;
   const gap =
     shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${pluralize(shards, "shard")}` : "";
-  // Print no count if no shard has reported one. The shards of a custom state machine report no objects, and "0
-  // objects" would read like a loss of data.
+  // Print the object count only if at least one shard has reported a count. The shards of a custom state machine report
+  // no objects, and "0 objects" would read like a loss of data.
   if (shardsReported === 0) output.line(`keyspace   ${name} has ${pluralize(shards, "shard")}; no figures on objects`);
   else output.line(`objects    ${objects} in keyspace ${name}${gap}`);
   for (const problem of problems) output.line(`           ${output.paint("yellow", escapeControlChars(problem))}`);
@@ -136,7 +136,7 @@ export async function showHosts({ output, admin }: Call, flags: HostListFlags = 
   );
 }
 
-/** The API address, shortened to `:port` if its host name equals that of the Raft address. */
+/** The API address, shortened to `:port` if the API and Raft addresses have the same host name. */
 function apiText({ raftAddress, apiAddress }: { readonly raftAddress: string; readonly apiAddress: string }): string {
   const host = raftAddress.slice(0, raftAddress.lastIndexOf(":") + 1);
   return host !== "" && apiAddress.startsWith(host) ? apiAddress.slice(host.length - 1) : apiAddress;
@@ -282,7 +282,7 @@ export interface PlanFlags {
   readonly shard?: string;
 }
 
-/** `plan`: prints the actions that the masters have planned, what they are not doing, and the reasons. */
+/** `plan`: prints what the masters plan to do, what they are not doing, and why. */
 export async function showPlan(output: Output, admin: MasterClient, flags: PlanFlags): Promise<void> {
   const plan = await admin.plan({ dryRun: flags.dryRun === true, ...given({ shard: flags.shard }) });
   if (output.json) {

@@ -1,4 +1,4 @@
-/** `shard split`, and the helpers with which the `keyspace` commands show splits and wait for them. */
+/** Implements `shard split`. Also has helpers that let the `keyspace` commands show splits and wait for them. */
 import type { ManagedKeyspace } from "../../../shared/client/index.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
@@ -37,7 +37,7 @@ export async function waitForKeyspaceSplits({ output, admin }: Pick<Call, "outpu
   return await admin.waitForSplits(name, { ...UNTIL_DONE, failFast: false, onProgress });
 }
 
-/** Returns status lines about a keyspace's wanted number of shards and its splits. */
+/** Returns status lines that describe a keyspace's target shard count and its splits. */
 export function growthLines({ wantedShards, shards, retiredShards, growth }: ManagedKeyspace): string[] {
   return [
     ...(wantedShards === "auto" ? ["the masters choose the number of shards"] : []),

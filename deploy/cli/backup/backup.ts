@@ -63,8 +63,8 @@ function report(output: Output, { id, directory, entries, failed, pruned, warnin
 }
 
 /**
- * Converts a backup entry to the JSON form of Protobuf, which programs expect here: numbers are strings, and default
- * values are left out.
+ * Converts a backup entry to Protobuf's JSON format, because programs that read this output expect that format. Numbers
+ * become strings, and default values are left out.
  */
 function entryJson(entry: object): object {
   const fields = Object.entries(entry).filter(([, value]) => value);
@@ -96,7 +96,7 @@ async function backupsOfMasters({ admin, output }: Call, directory = ""): Promis
 
 /**
  * Lists the backups in a directory. A local directory is read directly. The masters are asked if no directory is given,
- * or if it is an absolute path that does not exist on this machine.
+ * or if `directory` is an absolute path that does not exist on this machine.
  */
 async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
   if (directory === undefined) return await backupsOfMasters(call);

@@ -1,5 +1,5 @@
 /**
- * Writes a backup that the masters stream into a directory of this machine.
+ * Receives a backup as a stream from the masters, and writes it into a directory on this machine.
  *
  * Invariant: backup.json is written last, after every export was read back from the disk. So an interrupted download
  * never looks complete.
@@ -23,7 +23,7 @@ import { StoredBackup } from "./stored.js";
 
 type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
 
-/** Downloads a new backup into the directory `to`, which must be new or empty. After a failure it is empty again. */
+/** Downloads a new backup into the directory `to`, which must be new or empty. After a failure, `to` is empty again. */
 export async function download(
   { admin }: Call,
   to: string,
@@ -42,8 +42,8 @@ export async function download(
     let part = await next();
     await writeStartedFile(createRealFiles(), directory, { shards: part.total, mastersOnly });
     while (part.manifest === "") part = part.description === "" ? await next() : await receive(directory, part, next);
-    // Wait for the end of the call. The master records the backup before it ends the call, and accepts another backup
-    // only after that.
+    // Wait for the end of the streaming call. The master records the backup before it ends the call, and only then
+    // accepts another backup.
     await parts.next();
     return { ...(await complete(directory, part.manifest)), id: part.id, done: part.done, total: part.total };
   } catch (error) {
@@ -66,8 +66,8 @@ async function prepare(directory: string): Promise<void> {
 }
 
 /**
- * Writes one export to disk, and resolves to the first message after its data. If that message lacks `isSaved`, the
- * master has abandoned the export, and the export is removed.
+ * Writes one export to disk, and resolves to the first message that follows the export's data. If that message lacks
+ * `isSaved`, the master has abandoned the export, and the export is removed.
  */
 async function receive(directory: string, first: BackupPart, next: () => Promise<BackupPart>): Promise<BackupPart> {
   const files = createRealFiles();

@@ -3,8 +3,9 @@
  * This process reads the backup, rewrites each snapshot for its new shard, and sends it to the host that the masters
  * have chosen.
  *
- * Invariants: nothing is created before every export that the copy needs was read completely. The masters keep all
- * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
+ * Invariants: every export that the copy needs is read completely before anything is created. The masters keep all
+ * progress, so running the same command again continues an interrupted restore. Clients see the copy only when it is
+ * complete.
  */
 
 import { createHash } from "node:crypto";
@@ -28,12 +29,12 @@ import { keyspaceIn, StoredBackup } from "./stored.js";
 
 const IMPORT_MS = 3_600_000;
 /**
- * The empty membership for a restored snapshot. Its config change index is 1 instead of 0, because a replica with index
- * 0 counts as not having joined yet.
+ * The empty membership for a restored snapshot. Its config change index is 1 instead of 0, because index 0 means that a
+ * replica has not joined yet.
  */
 const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
 
-/** The flags for restoring a keyspace or shard from a backup as a new one. */
+/** The flags for restoring a backed-up keyspace or shard as a new keyspace or shard. */
 export interface RestoreCopyFlags extends AdminRequestFlags, MemberFlags {
   readonly from: string;
   readonly keyspace?: string;
@@ -42,7 +43,7 @@ export interface RestoreCopyFlags extends AdminRequestFlags, MemberFlags {
   readonly storage?: string;
 }
 
-/** The keyspace or shard in a backup that is to be restored. */
+/** The part of a backup to restore: one keyspace or one shard. */
 export interface RestoreSource {
   /** For example "keyspace main". */
   readonly what: string;
@@ -131,7 +132,7 @@ export function restoreSourceOfShard({
 
 /**
  * Verifies the exports of `original`, and builds the restore request. Clients reach objects only through a keyspace, so
- * a single shard of objects is restored as a keyspace too.
+ * even a single shard is restored as a keyspace if it holds objects.
  */
 export async function prepareRestore(
   backup: StoredBackup,
@@ -164,8 +165,8 @@ export async function prepareRestore(
 }
 
 /**
- * Throws DL_ERR_VERSION if the shards of the original keyspace serve ranges of hash slots that differ in size, and the
- * feature level is too low to restore such ranges.
+ * Throws DL_ERR_VERSION if the original keyspace's shards have hash slot ranges of unequal size, and the feature level
+ * is too low to restore unequal ranges.
  */
 export async function checkSlotRangesRestorable({ admin }: Call, { original }: PreparedRestore): Promise<void> {
   if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
@@ -205,7 +206,7 @@ function cautions(copy: PreparedRestore, masters: MasterView): string[] {
   ];
 }
 
-/** Returns a warning if the shards of a keyspace of objects were not saved at the same point in time. */
+/** Returns a warning if the keyspace holds objects and its shards were not saved at the same point in time. */
 export function inconsistencyWarnings({ backup, original, request, holdsObjects }: PreparedRestore): string[] {
   if (!holdsObjects || request.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
     return [];
@@ -215,8 +216,7 @@ export function inconsistencyWarnings({ backup, original, request, holdsObjects 
 }
 
 /**
- * Uploads the exports that the restore still lacks, and resolves to the new shard ids when all shards have all their
- * voters.
+ * Uploads the exports that the restore still lacks. Resolves to the new shard ids once every shard has all its voters.
  */
 export async function uploadAndAwaitRestore(
   call: Call,
@@ -246,8 +246,8 @@ export async function uploadAndAwaitRestore(
 }
 
 /**
- * Returns the snapshot fields that change if objects that were kept in memory are restored to disk storage, or the
- * reverse. Returns undefined if the storage kind stays the same. Disk and memory storage have the same payload, so only
+ * Returns the snapshot fields that change when a restore moves objects from memory to disk storage, or from disk to
+ * memory. Returns undefined if the storage kind stays the same. Disk and memory storage have the same payload, so only
  * the snapshot's metadata changes.
  */
 async function movedOf({ backup, original, request, holdsObjects }: PreparedRestore, from: ShardId) {
