@@ -3,8 +3,8 @@ import { invalid } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 
 /**
- * The size limit of each shard's change log, in bytes. 0 turns the log off, and `true` turns it on without changing a
- * size that was set.
+ * The size limit of each shard's change log, in bytes. The value 0 turns the log off. The value `true` turns the log
+ * on, and keeps a size that was set earlier.
  */
 export type ChangeLogBound = number | true;
 

@@ -1,10 +1,10 @@
 /**
  * The data directory of `open` and `drumline serve`. It holds the ordinary directories of a master and of a host, and
- * the file serve.json. That file says which deployment they belong to, and whether the deployment has grown beyond one
- * process.
+ * the file serve.json. That file says which deployment the two directories belong to, and whether the deployment has
+ * grown beyond one process.
  *
- * Invariant: the file is durable before those directories are created. So a first start that is interrupted anywhere
- * resumes with the same deployment id.
+ * Invariant: serve.json is durable before the two directories are created. So a first start that is interrupted
+ * anywhere resumes with the same deployment id.
  */
 import { existsSync } from "node:fs";
 import { readFile } from "node:fs/promises";
@@ -29,7 +29,7 @@ export interface ServeFile {
   readonly mode: "single" | "cluster";
   /** True once the master has run. If its directory is missing after that, its data is lost. */
   readonly hadMaster?: boolean;
-  /** The keyspace has been created once. If it is missing now, an operator has deleted it. */
+  /** True once the keyspace has been created. If the keyspace is missing after that, an operator has deleted it. */
   readonly hadKeyspace?: boolean;
 }
 
@@ -39,8 +39,8 @@ export function servePaths(data: string): { readonly master: string; readonly ho
 }
 
 /**
- * Creates the directory if it is missing, and locks it. Rejects with DL_ERR_DIRECTORY_LOCKED, DL_ERR_STORAGE_FAILED, or
- * DL_ERR_INVALID_CONFIG for the directory of a master or host.
+ * Creates the directory if it is missing, and locks it. Rejects with DL_ERR_DIRECTORY_LOCKED or DL_ERR_STORAGE_FAILED.
+ * If `data` is the directory of a master or host, rejects with DL_ERR_INVALID_CONFIG.
  */
 export async function lockServeDirectory(data: string): Promise<DirectoryLock> {
   if (existsSync(join(data, IDENTITY_FILE_NAME))) {

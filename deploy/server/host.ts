@@ -7,7 +7,7 @@ import { deriveControlTiming } from "../../shared/config/timing.js";
 import { withPortOf } from "../../shared/input/host-port.js";
 import { type FullSettings, portOf, type SingleProcessSettings, securityOf } from "./settings.js";
 
-/** The settings that mean the same for every host, whether it runs in one process with its master or separately. */
+/** The settings that mean the same whether a host runs in its master's process or in a separate process. */
 export type HostSettings = SingleProcessSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
 /**
@@ -49,7 +49,10 @@ export async function openHost(settings: HostSettings, parts: HostParts): Promis
   return host;
 }
 
-/** Serves objects over HTTP, and resolves to the address that others use. Undefined without `objectsPort`. */
+/**
+ * Serves objects over HTTP, and resolves to the address that others use. Resolves to undefined if `objectsPort` is not
+ * set.
+ */
 export async function openObjectsPort(
   host: NodeHost,
   settings: HostSettings,

@@ -16,11 +16,11 @@ export interface HttpOptions {
   /** `host:port`; port 0 = any free port. */
   readonly address: string;
   readonly registry: Pick<ProcessMetrics, "scrape">;
-  /** Why the process is not ready; empty = it is ready. */
+  /** Returns why the process is not ready, or "" if it is ready. */
   readonly notReady: () => string;
   /** Called before metrics are read, to update gauges. */
   readonly onScrape: () => unknown;
-  /** Handles all other paths. Undefined: there are no further pages. */
+  /** Handles all paths except /livez, /readyz and /metrics. If undefined, there are no further pages. */
   readonly pages?: PageHandler;
   /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
   readonly names?: readonly string[];
@@ -39,10 +39,10 @@ export interface Lifecycle {
 
 /** The options of `startHttp`. */
 export interface ProcessHttpOptions {
-  /** Undefined: no HTTP server. */
+  /** If the address is undefined, no HTTP server is started. */
   readonly address: string | undefined;
   readonly registry: Pick<ProcessMetrics, "scrape">;
-  /** Further reasons why the process is not ready; empty = none. */
+  /** Returns further reasons why the process is not ready, or "" if there are none. */
   readonly notReady?: () => string;
   /** The reason why the process is still starting; empty if there is no particular one. */
   readonly whyStarting?: () => string;
@@ -52,8 +52,8 @@ export interface ProcessHttpOptions {
 }
 
 /**
- * Starts the HTTP server of a process, which runs until everything else is closed. Resolves to the bound address, or ""
- * if there is no server.
+ * Starts the HTTP server of a process. The server runs until everything else is closed. Resolves to the bound address,
+ * or "" if there is no server.
  */
 export async function startHttp(lifecycle: Lifecycle, options: ProcessHttpOptions): Promise<string> {
   const { address, registry, onScrape, names = [] } = options;

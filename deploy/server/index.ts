@@ -17,13 +17,14 @@ import { type SingleAddresses, startSingleProcess } from "./single.js";
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
-/** The client of a deployment that runs in this process. Made by `open`, whose result is also a `FeedClient`. */
+/** The client of a deployment that runs in this process. `open` returns this client, which is also a `FeedClient`. */
 export interface OpenDeployment extends ObjectClient {
   /** Where other clients reach the deployment. */
   readonly addresses: SingleAddresses;
   /**
-   * Stops the deployment and releases its directory; until then it keeps the process alive. Open calls end with outcome
-   * `unknown`. Idempotent. No acknowledged call is lost if the process ends without it.
+   * Stops the deployment and releases its directory. Until then, the deployment keeps the process alive. Calls in
+   * flight end with outcome `unknown`. Idempotent. No acknowledged call is lost if the process exits without calling
+   * `close`.
    */
   close(): Promise<void>;
   /** Calls `close`, for `await using`. */

@@ -1,7 +1,7 @@
 /**
- * The start-up steps of a single-process deployment, from its open directories until its shards answer. Each step
- * decides from the deployment's current state, not from what this process has done so far. So the steps also complete a
- * first start that was interrupted.
+ * The start-up steps of a single-process deployment, from when its directories are open until its shards answer. Each
+ * step decides from the deployment's current state, not from what this process has done so far. So the steps also
+ * complete a first start that was interrupted.
  */
 import { growthSettingsOf, isRestoring, type KeyspaceRecord } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
@@ -52,13 +52,13 @@ export async function untilHostKnown({ master, host, signal }: StartupContext): 
     const record = hosts.get(host.hostId);
     const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
     // A new leading master waits for reports from hosts (its warm-up). No other host can report, so that wait can end
-    // once this host has reported. If it ended earlier, the master would consider the host's shards lost.
+    // once this host has reported. If the wait ended earlier, the master would consider the host's shards lost.
     if (isKnown && master.loop.view()?.detector.mode === "warming") {
       master.detector.endWarmUp();
       master.loop.poke();
       return false;
     }
-    // The report of a host without shards does not trigger a cycle of the master's control loop, so trigger it here.
+    // Trigger a cycle of the master's control loop, because a report from a host without shards does not trigger one.
     if (!isKnown) master.loop.poke();
     if (directoryFaultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
@@ -78,8 +78,9 @@ interface MainShape {
 }
 
 /**
- * Creates the keyspace `main` at the first start. At later starts, warns if it differs from the options in `shape`, and
- * tries to turn on automatic splitting if `shards` is "auto". `address` is the address of the master's admin API.
+ * Creates the keyspace `main` at the first start. At later starts, warns if the keyspace differs from the options in
+ * `shape`, and tries to turn on automatic splitting if `shards` is "auto". `address` is the address of the master's
+ * admin API.
  */
 export async function ensureMainKeyspace(starting: StartupContext, address: string, shape: MainShape): Promise<void> {
   const { shards, storage } = shape;
@@ -150,7 +151,7 @@ async function createMain(address: string, { shards, storage }: MainShape): Prom
 
 /**
  * Waits until each shard of the keyspace has applied all its data, or is known not to start. Resolves to the number of
- * those that answer. Warns about the others, which need an operator.
+ * shards that answer. Warns about the other shards, which need an operator.
  */
 export async function waitForMainKeyspace(starting: StartupContext): Promise<number> {
   const { master, host, signal, warn } = starting;
@@ -186,7 +187,7 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
     return shardIds().map(isSettled).every(Boolean);
   });
   for (const problem of new Set(problems.values())) warn(`keyspace ${MAIN}: ${problem}`);
-  // Report to the master now. Otherwise it would show the shards without leaders until the next regular report.
+  // Report to the master now. Otherwise the master would show the shards as leaderless until the next regular report.
   host.reportNow();
   return answering.size;
 }
@@ -268,9 +269,9 @@ interface ObjectShard {
 }
 
 /**
- * Returns a warning for each object type that has objects which a newer version of the application wrote. This process
- * must refuse calls to those objects. Call this function only once the shards answer, because it asks them for the
- * counts.
+ * Returns a warning for each object type in which some objects were written by a newer version of the application. This
+ * process must refuse calls to those objects. Call this function only once the shards answer, because it asks the
+ * shards for the object counts.
  */
 export function newerObjectWarnings({ master, host }: StartupContext): string[] {
   const shardIds = new Set<ShardId>(

@@ -1,6 +1,6 @@
 /**
- * Prometheus metrics of a master, updated at each scrape. Values that only the leader knows are 0 on the others, so
- * that the sum over all masters is correct.
+ * Prometheus metrics of a master, updated at each scrape. Values that only the leader knows are 0 on the other masters,
+ * so that the sum over all masters is correct.
  */
 
 import { HOST_STATES } from "../../master/detect/index.js";
@@ -23,7 +23,7 @@ import { errorText } from "../../shared/errors.js";
 
 /**
  * Interval between two capacity forecasts for the metrics. A forecast predicts whether repairs would fit on the hosts.
- * It tries thousands of placements, so all scrapes within this interval share one forecast.
+ * Each forecast tries thousands of placements, so all scrapes within this interval share one forecast.
  */
 const FORECAST_EVERY_MS = 10_000;
 

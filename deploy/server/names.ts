@@ -2,7 +2,7 @@
 
 /** Name of the keyspace that `open` and `drumline serve` create, and of the app that its shards run. */
 export const MAIN = "main";
-/** Default number of shards. Twelve shards spread evenly over one to four hosts, and over six and twelve. */
+/** Default number of shards. Twelve shards spread evenly over 1, 2, 3, 4, 6 or 12 hosts. */
 export const DEFAULT_SHARDS = 12;
 /** The most shards that a keyspace can have. */
 export const SHARDS_MAX = 1_024;
@@ -15,8 +15,8 @@ export const PLACEHOLDER_RAFT_ADDRESS = "127.0.0.1:0";
 export const MAIN_APP_PREFIX = `${MAIN}=`;
 
 /**
- * Returns the argument for `loadApps` that loads the objects of this module as the app `main`, which `drumline serve`
- * runs.
+ * Returns the argument for `loadApps` that loads the objects of the module at `path` as the app `main`.
+ * `drumline serve` runs that app.
  */
 export function mainAppArgument(path: string): string {
   return `${MAIN_APP_PREFIX}${path}`;

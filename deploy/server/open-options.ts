@@ -17,8 +17,8 @@ import { SINGLE_PROCESS_DEFAULTS, type SingleProcessSettings } from "./settings.
 /** Options of `open` that are settings of `drumline serve`, too, with the same names and meanings. */
 export interface OpenSettings {
   /**
-   * Opens TCP ports: the API for `connect` one above this number, the dashboard and metrics two above, the admin API
-   * three above. 0 = any free ports. Default: none.
+   * Opens TCP ports: `ports + 1` for the API that `connect` uses, `ports + 2` for the dashboard and metrics, and
+   * `ports + 3` for the admin API. 0 = any free ports. Default: none.
    */
   readonly ports?: number | undefined;
   /** Name or address under which others reach the ports. Default 127.0.0.1. */
@@ -31,11 +31,17 @@ export interface OpenSettings {
   readonly objectsHosts?: readonly string[] | undefined;
   /** Origins of the web pages that may call `objectsPort`. */
   readonly objectsOrigins?: readonly string[] | undefined;
-  /** The dashboard, which has no login, shows the keys of the busiest objects. Needs `ports`. Default false. */
+  /**
+   * If true, the dashboard shows the keys of the busiest objects. The dashboard has no login. Needs `ports`. Default
+   * false.
+   */
   readonly objectsShowKeys?: boolean | undefined;
   /** Number of effects that run concurrently. Default 1,024. */
   readonly objectsEffects?: number | undefined;
-  /** Number of effects with the same type and name that run concurrently. One object gets an eighth. Default 256. */
+  /**
+   * Number of effects with the same type and name that run concurrently. One object gets an eighth of this number.
+   * Default 256.
+   */
   readonly objectsEffectsEach?: number | undefined;
   /**
    * Turns mutual TLS on. The value is the directory that `drumline certificates` has created, or its subdirectory for
@@ -61,31 +67,33 @@ export interface OpenDeploymentOptions extends OpenSettings {
   /** Directory for all data. It is created if it is missing. Only one process can use it at a time. */
   readonly data: string;
   /**
-   * If this process has the directory open already, resolves to that deployment, which runs these `objects` from then
-   * on. For frameworks that evaluate a module again after an edit. Default false.
+   * If true and this process already has the directory open, `open` resolves to the running deployment. That deployment
+   * runs these `objects` from then on. This option is for frameworks that evaluate a module again after an edit.
+   * Default false.
    */
   readonly reuse?: boolean | undefined;
   /**
-   * Number of shards at the first start, 1 to 1,024. With "auto" there is one at first, and shards are split as data and
-   * hosts are added; that also works for a directory that exists. Default 12.
+   * Number of shards at the first start, 1 to 1,024. With "auto" there is one shard at first, and shards are split as
+   * data and hosts are added. "auto" also works for an existing directory. Default 12.
    */
   readonly shards?: number | "auto" | undefined;
-  /** Where the objects are kept beside the log. It is fixed at the first start. Default "memory". */
+  /** Where the objects are kept, in addition to the log. The choice is fixed at the first start. Default "memory". */
   readonly storage?: ObjectStorage | undefined;
   /**
    * Keeps a log of which objects and rows have changed, for `changes`. `true` turns it on with 4 MiB for each shard. A
-   * size such as "64MiB", or a number of bytes, sets that bound, and `false` turns the log off. Default: it stays as it
-   * is, which is off at first.
+   * size such as "64MiB", or a number of bytes, sets the size limit for each shard, and `false` turns the log off.
+   * Default: the log keeps its current setting, which is initially off.
    */
   readonly changeLog?: boolean | number | string | undefined;
   /**
-   * If a command or query runs longer, the whole process is killed, with the application in it. Its last line on stderr
-   * names the command. Milliseconds, 0 turns this off. Default 10,000, and 0 under a debugger.
+   * Time limit of a command or query, in milliseconds. If the limit is exceeded, the whole process is killed, including
+   * the application. The process's last line on stderr names the command. 0 turns the limit off. Default 10,000, and 0
+   * under a debugger.
    */
   readonly commandLimitMs?: number | undefined;
   /**
-   * Tells callers the text of exceptions in commands and queries. Default: true without TCP ports, or if NODE_ENV is
-   * "development".
+   * Tells callers the text of exceptions in commands and queries. Default: true if no TCP port is opened, or if
+   * NODE_ENV is "development".
    */
   readonly showErrors?: boolean | undefined;
   /**
@@ -95,9 +103,12 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly effectsFinishMs?: number | undefined;
   /** Time limit of each call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number | undefined;
-  /** Gets the log of master and host; a pino logger fits. Default: errors that no caller gets are printed on stderr. */
+  /**
+   * Receives the log messages of the master and the host. You can pass a pino logger. Default: errors that no caller
+   * receives are printed on stderr.
+   */
   readonly logger?: Logger | undefined;
-  /** Gets the errors of commands, queries, tasks and effects, and those that effects leave unhandled. */
+  /** Receives the errors of commands, queries, tasks and effects, and also errors that effects leave unhandled. */
   readonly onError?: ErrorHandler | undefined;
   /**
    * Called when the data cannot be written any more; all calls fail from then on. Default: the error is thrown as an
@@ -138,7 +149,10 @@ const OPTIONS: OptionNames<OpenDeploymentOptions> = {
 };
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
-/** Resolves to the settings among the options. Rejects with DL_ERR_INVALID_CONFIG, which lists all problems. */
+/**
+ * Checks the options, and resolves to those that are settings. Rejects with DL_ERR_INVALID_CONFIG, which lists all
+ * problems.
+ */
 export async function checkOptions(options: OpenDeploymentOptions): Promise<SingleProcessSettings> {
   if (typeof options !== "object" || options === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
@@ -164,7 +178,9 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
 
-/** The options in which a later `open` differs from the first, and that a running deployment cannot change. */
+/**
+ * Lists the options that differ between the first `open` and a later one, but cannot change while a deployment runs.
+ */
 export function changedImmutableOptions(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
   return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
     if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
@@ -209,7 +225,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   return problems;
 }
 
-/** Returns an error text for each given setting that has no effect without another setting that is missing. */
+/** Returns an error text for each given setting that has no effect because another setting is missing. */
 function mismatchesOf(given: ReadonlySet<string>): string[] {
   const needs: Readonly<Record<string, readonly string[]>> = {
     host: ["ports", "objectsPort"],

@@ -2,8 +2,8 @@
  * The streams that carry calls between a client and a host in one process. Two in-memory streams replace gRPC and its
  * socket, and the code on both sides is the same as with a socket.
  *
- * Invariants: a message is encoded and decoded as on the wire, so the two sides share no object. It arrives after its
- * sender has returned, and outside of the sender's async context.
+ * Invariants: a message is encoded and decoded as on the wire, so the two sides share no object. A message arrives
+ * after its sender has returned, and outside of the sender's async context.
  */
 import { Duplex } from "node:stream";
 import type { NodeHost } from "../../nodehost/index.js";
@@ -13,7 +13,7 @@ import { CALLS, statusOf } from "../../shared/wire/index.js";
 
 /**
  * Returns an in-memory connection to a host in this process. Returns undefined if the host must check the certificate
- * of each caller, which needs a real TLS connection.
+ * of each caller, because that check needs a real TLS connection.
  */
 export function inProcessHostOf({
   apiAddress,

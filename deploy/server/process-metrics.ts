@@ -27,8 +27,8 @@ export class ProcessMetrics extends TextMetrics {
 }
 
 /**
- * Node records the time between two samples, so an idle process would show a lag of `SAMPLE_MS`. This function replaces
- * a lag gauge by a new gauge that subtracts that interval from the original's value.
+ * Replaces a lag gauge by a new gauge that subtracts `SAMPLE_MS` from the original's value. Node records the time
+ * between two samples, so an idle process would otherwise show a lag of `SAMPLE_MS`.
  *
  * The original gauge keeps being updated after its removal from the registry, because the `collect` of another
  * prom-client gauge sets it. The new gauge is registered last, so it is collected after that update.

@@ -1,10 +1,10 @@
 /**
  * Tracks the deployments that `open` runs in this process, so that `reuse` finds them. Frameworks evaluate a module
- * again after an edit, and bundlers make copies of this module. A variable of this module would not be shared then, so
- * the list is stored on the `process` object.
+ * again after an edit, and bundlers make copies of this module. A module-level variable would not be shared in those
+ * cases, so the list of deployments is stored on the `process` object.
  *
- * Invariants: a directory has one entry, from the call of `open` until it is closed or has failed to open. All copies
- * of the package share the list, so the form of `Entry` must not change.
+ * Invariants: a directory has one entry, from the call of `open` until the deployment is closed or has failed to open.
+ * All copies of the package share the list, so the form of `Entry` must not change.
  */
 import { existsSync, realpathSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
@@ -28,8 +28,8 @@ export interface ReusableDeployment<Client> {
 type Entry<Client> = Promise<ReusableDeployment<Client>>;
 
 /**
- * Opens the deployment in `data`, or with `reuse` returns the client of the deployment that is already open there.
- * `data` must be absolute. `start` opens the directory, and must call `onClosed` when it has released it.
+ * Opens the deployment in `data`. If `reuse` is set and a deployment is already open there, returns its client instead.
+ * `data` must be absolute. `start` opens the directory, and must call `onClosed` after releasing the directory.
  */
 export async function openOrReuse<Client>(
   data: string,

@@ -5,8 +5,8 @@ import { hostPortText } from "../../shared/input/host-port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 
 /**
- * Keys of the settings that apply to a single-process deployment. The others concern NATS, Raft ports, or the choice
- * between hosts.
+ * Keys of the settings that apply to a single-process deployment. The other settings concern NATS, Raft ports, or the
+ * choice between hosts.
  */
 export const SINGLE_PROCESS_SETTING_KEYS = [
   ...([

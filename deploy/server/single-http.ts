@@ -14,19 +14,20 @@ import { ProcessMetrics } from "./process-metrics.js";
 import type { Port } from "./settings.js";
 
 /**
- * The parts of a single-process deployment that have started so far. The HTTP server starts first, and reads them here.
+ * The parts of a single-process deployment that have started so far. The HTTP server starts first, and reads the parts
+ * from this object.
  */
 export interface StartedParts {
   master?: Master;
   admin?: AdminService;
   host?: NodeHost;
-  /** Why the process is not ready; empty = it is ready. */
+  /** Returns why the process is not ready, or "" if it is ready. */
   notReady: () => string;
 }
 
 /**
- * Starts the HTTP server. Resolves to the server, and to a new `Env`. That is a copy of `plain`, except that its
- * metrics are those that this server exposes.
+ * Starts the HTTP server. Resolves to the server, and to a new `Env`. The new `Env` is a copy of `plain`, except that
+ * it uses the metrics that this server exposes.
  */
 export async function startSingleProcessHttp(
   port: Port,

@@ -52,7 +52,7 @@ import { makeSockets, type Sockets } from "./sockets.js";
 const CLOSE_LIMIT_MS = 150_000;
 /**
  * Interval of a dummy timer that keeps the process alive. It is needed at the beginning of start-up and the end of
- * shutdown, when no socket keeps Node running. The timers of `Env` never do.
+ * shutdown, when no socket keeps Node running. The timers of `Env` never keep Node running.
  */
 const KEEP_ALIVE_MS = 2 ** 30;
 const PORT_MAX = 65_535;
@@ -70,15 +70,15 @@ export interface SingleProcessOptions {
   readonly onFatal: (error: unknown) => void;
   /** Aborts the start. */
   readonly signal?: AbortSignal;
-  /** Called when the host serves, before the process reports that it is ready. A rejection ends the start. */
+  /** Called once the host is serving, before the process reports that it is ready. If it rejects, the start fails. */
   readonly onHostOpen?: (host: NodeHost, env: Env) => Promise<void>;
   /** If true, the start fails when no shard of the keyspace can answer. */
   readonly needsObjects?: boolean;
 }
 
-/** Where a deployment in one process listens. Undefined: the port is not opened. */
+/** Where a deployment in one process listens. An address is undefined if its port is not opened. */
 export interface SingleAddresses {
-  /** The host's gRPC API, for `connect`: `host:port`, or without `ports` a private socket, `unix:/path`. */
+  /** The host's gRPC API, for `connect`: `host:port`, or a private socket (`unix:/path`) if `ports` is not set. */
   readonly api: string;
   /** The master's gRPC API, for `MasterClient` and `--master`: `host:port`, or a private socket. */
   readonly admin: string;
@@ -170,7 +170,7 @@ async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { rand
   }
   const master = await readIdentity(createRealFiles(), paths.master);
   const host = await readIdentity(createRealFiles(), paths.host);
-  // Refuse to start a new master beside existing host data, because it would delete the replicas that it does not know.
+  // Refuse to start a new master if host data exists, because that master would delete the replicas unknown to it.
   if (host !== undefined && master === undefined && file?.hadMaster !== false) {
     throw new OpError("DL_ERR_DATA_LOST", `${paths.master} is gone: put it back, or restore a backup`);
   }
@@ -262,7 +262,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     dataCheckIntervalMs: settings.dataCheckInterval,
     onFatal: options.onFatal,
     mutualTls: security?.mutualTls,
-    // Disable the metrics of shard 0, because they have the same names as those of the host.
+    // Disable the metrics of shard 0, because they have the same names as the host's metrics.
     host: { factories: { transport: noNetwork() }, metrics: noMetrics },
   });
   started.master = master;

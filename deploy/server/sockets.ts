@@ -1,7 +1,7 @@
 /**
- * The private sockets of a deployment in one process. They are in `run` below the data directory, which only the owner
- * may enter, so they need no certificates. Where that path cannot hold a socket, `run` is a link to a temporary
- * directory. CLI commands load this file, so it must stay small.
+ * The private sockets of a deployment in one process. They are in the `run` subdirectory of the data directory. Only
+ * the owner may enter `run`, so the sockets need no certificates. If that path cannot hold a socket, `run` is a link to
+ * a temporary directory. CLI commands load this file, so it must stay small.
  */
 import { existsSync, realpathSync } from "node:fs";
 import { lstat, mkdir, mkdtemp, readlink, rm, rmdir, symlink } from "node:fs/promises";
@@ -49,7 +49,8 @@ export function hasMasterSocket(data: string): boolean {
 }
 
 /**
- * Returns the address of the admin API of the process that runs on `data`. Throws DL_ERR_UNREACHABLE if there is none.
+ * Returns the admin API address of the process that runs on the directory `data`. Throws DL_ERR_UNREACHABLE if there is
+ * no such process.
  */
 export function masterSocketOf(data: string): string {
   const path = join(data, RUN, MASTER);

@@ -33,7 +33,7 @@ export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
   setShardDefaults: "operate",
   scrub: "operate",
   releaseQuarantine: "operate",
-  // These calls can lead to the loss of data, or decide which masters exist.
+  // The calls below either can cause data loss, or determine which masters exist.
   runBackup: "admin",
   listBackups: "admin",
   downloadBackup: "admin",

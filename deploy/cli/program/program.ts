@@ -1,6 +1,6 @@
 /**
- * Defines the commands of `drumline` and their options. Other files implement them, and are loaded only when needed, so
- * that every command starts quickly.
+ * Defines the commands of `drumline` and their options. The files that implement the commands are loaded only when
+ * needed, so that every command starts quickly.
  */
 import { Command, Option } from "commander";
 import type { Access } from "../../../shared/access/index.js";
@@ -67,8 +67,8 @@ export async function runCli(args: readonly string[]): Promise<number> {
 }
 
 /**
- * Commands with an option for each setting. Only these commands import the table of settings, because loading its
- * validation library takes a fifth of the start time.
+ * Commands with an option for each setting. Only these commands import the table of settings, because loading the
+ * table's validation library takes a fifth of the start time.
  */
 const WITH_SETTINGS: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "config", "completion"]);
 
@@ -124,7 +124,7 @@ export function buildProgram(done: Done, addSettings: SettingsOptionAdder): Comm
 /**
  * Passes the global --tls-dir on to the subcommand. The root command consumes this flag at any position, so a
  * subcommand that defines the same option would never see it. The value is therefore copied to that subcommand. Other
- * commands get it through DRUMLINE_TLS_DIR.
+ * commands get the value through DRUMLINE_TLS_DIR.
  */
 function passTlsDir(program: Command, command: Command): void {
   const { tlsDir } = program.opts<GlobalFlags>();
@@ -174,8 +174,8 @@ async function perform(program: Command, action: Action): Promise<number | undef
     const result = await action(call);
     return typeof result === "number" ? result : undefined;
   } catch (error) {
-    // Replace host ids by names only in errors from servers, which are recognized by having a `cause`. Other errors
-    // keep their ids, for example the error for an argument that matches several hosts.
+    // Replace host ids by names only in errors from servers. Such an error is recognized by its `cause`. Other errors
+    // keep their ids, for example the error that says that an argument matches several hosts.
     if (isOpError(error) && error.cause !== undefined) {
       await output.learnNames(error.message);
       error.message = output.named(error.message);

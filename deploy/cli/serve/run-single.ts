@@ -78,7 +78,7 @@ export async function runSingle(serving: Serving): Promise<never> {
         return runHostStartHooks(apps, lifecycle, { host, logger, metrics: promRegistry });
       },
     });
-    // Register the shutdown step before awaiting the start, because a signal may arrive during it.
+    // Register the shutdown step before awaiting the start, because a signal may arrive during the start.
     lifecycle.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
     if (apps.some(isObjectApp)) lifecycle.defer(surviveStrayErrors(single.env, calls.onError));
@@ -88,8 +88,8 @@ export async function runSingle(serving: Serving): Promise<never> {
 }
 
 /**
- * Returns the warning that a new deployment is being created. It is needed because this can happen by mistake: a
- * machine of a cluster that is started without its settings creates a separate deployment, and accepts clients' writes.
+ * Returns the warning that a new deployment is being created. A deployment can be created by mistake: if a cluster's
+ * machine is started without its settings, the machine creates a separate deployment, and accepts clients' writes.
  */
 function foundingText({ data, host }: Serving["config"]["values"]): string {
   const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;
