@@ -19,11 +19,11 @@ import { ArchiveWriter } from "./archive/writer.js";
 
 /** While nothing changes, the archive gets a new mark (a recoverable point in time) at this interval. */
 const IDLE_MS = 2_000;
-/** Interval of the progress lines of an archiver that has caught up. */
+/** An archiver that has caught up prints a progress line at this interval. */
 const REPORT_MS = 60_000;
 /**
- * How long to retry while the change log is off. A new deployment that is started with `serve --change-log` already
- * answers calls shortly before its log is turned on.
+ * How long to retry while the change log is off. When a new deployment is started with `serve --change-log`, it begins
+ * to answer calls shortly before its change log is turned on.
  */
 const LOG_WAIT_MS = 30_000;
 const SIGNALS = ["SIGINT", "SIGTERM"] as const;
@@ -125,8 +125,8 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
         return writer.add(batch);
       },
     }).catch((error) => {
-      // An error of the feed leaves the open file intact. So keep the error, and throw it only after that file is
-      // finished below, so that a copy of the archive includes the file.
+      // An error of the feed leaves the open file intact. Throw the error only after the file is finished below, so
+      // that a copy of the archive includes the file.
       if (!isOpError(error)) throw error;
       failure = error;
     });
@@ -142,9 +142,9 @@ async function archive(run: Run, directory: string, keepMs: number, httpAddress:
 }
 
 /**
- * Reads the change feed into `sink` until it is stopped. Once the deployment has answered, this retries through any
- * outage. Each attempt finds the masters and hosts again, because `cluster grow` gives them other addresses and
- * certificates.
+ * Reads the change feed into `sink` until the run is stopped. Once the deployment has answered, this function retries
+ * through any outage. Each attempt finds the masters and hosts again, because `cluster grow` gives them other addresses
+ * and certificates.
  */
 async function follow({ call, keyspace, stop: { signal } }: Run, sink: Sink): Promise<void> {
   let hasAnswered = false;

@@ -24,8 +24,8 @@ export interface CheckFlags {
 }
 
 /**
- * Runs the check, and resolves to the exit code. The checked module runs in this process. If it calls
- * `process.exit(0)`, the check would seem to have passed, so an early exit gets the exit code 1.
+ * Runs the check, and resolves to the exit code. The checked module runs in this process. An early exit gets the exit
+ * code 1, because the check would seem to have passed if the module called `process.exit(0)`.
  */
 export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
   const onEarlyExit = (): void => {
@@ -74,8 +74,8 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
 }
 
 /**
- * Loads the module as a host does, and returns its object definitions. It creates a state machine to get them, because
- * the app itself does not expose them.
+ * Loads the module as a host does, and returns its object definitions. The app itself does not expose the definitions,
+ * so this function creates a state machine to get them.
  */
 async function loadDefinitions(module: string) {
   const [app] = await loadApps([module]);
@@ -88,8 +88,9 @@ async function loadDefinitions(module: string) {
 
 /**
  * Returns the keyspaces to check: those that run the module's app. Keyspaces that `restore --as` has created are left
- * out, unless they have been promoted. If only one keyspace remains, it is chosen whatever its app. The reason is that
- * an app is usually named after the module's file, and the file of a new release often has a different name.
+ * out, unless they have been promoted. If only one keyspace remains, it is chosen even if it runs another app. The
+ * reason is that an app is usually named after the module's file, and the file of a new release often has a different
+ * name.
  */
 function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);

@@ -63,8 +63,8 @@ interface Following {
 }
 
 /**
- * Polls for failures, and prints those that are new. It keeps running through host restarts, which is when it is needed
- * most.
+ * Polls for failures, and prints those that are new. Polling continues while hosts restart, because it is needed most
+ * at that time.
  */
 async function follow({ output }: Call, first: Following, signal: AbortSignal | undefined): Promise<number> {
   let seen = new Set<string>();
@@ -99,8 +99,8 @@ function sourceOf(reason: string): string {
 }
 
 /**
- * Returns a string that identifies a failure. It leaves out `dueMs`, because `object retry` changes the time of the
- * next run, which is not a new failure.
+ * Returns a string that identifies a failure. The string leaves out `dueMs`, the time of the next run. `object retry`
+ * changes that time, and such a change is not a new failure.
  */
 function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
   const { shardId, type, key, name, id, timeMs, hostId, failures, error, args } = failure;
@@ -109,8 +109,8 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
 
 function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
   const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
-  // If a shard has too many given-up effects to list, it returns the newest of each effect name. So this check assumes
-  // that a given-up effect was missed only if all those that its shard has returned are new.
+  // If a shard has too many given-up effects to list, it returns the newest for each effect name. So assume that a
+  // given-up effect was missed only if its shard has returned nothing but new given-up effects.
   const isNew = ({ shardId }: ObjectFailure): boolean =>
     givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
   if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;

@@ -1,7 +1,7 @@
 /**
  * Imports a file of objects in two passes: a dry run, and then the actual import.
  *
- * Invariant: nothing is written unless every line has passed all checks, also those of the hosts.
+ * Invariant: nothing is written unless every line has passed all checks, including the hosts' checks.
  */
 
 import { crc32 } from "node:zlib";
@@ -24,13 +24,11 @@ export class ImportFile {
   readonly #file: string;
   readonly #types: readonly string[] | undefined;
   readonly #progress: ProgressPrinter | undefined;
-  /** The line that was read last. */
+  /** The number of the line that was read last. */
   #number = 0;
-  /**
-   * `checked` counts the objects that the first pass has checked, and `leftOut` those that it has left out because of
-   * their type.
-   */
+  /** The number of objects that the first pass has checked. */
   checked = 0;
+  /** The number of objects that the first pass has left out because of their type. */
   leftOut = 0;
 
   /** Without `types` all lines are imported. */
@@ -107,13 +105,14 @@ export class ImportFile {
 }
 
 /**
- * Detects two lines for the same object with different content, of which an import would silently drop one. It stores
- * only checksums, not the objects' states.
+ * Detects two lines that describe the same object but differ in content. An import would silently drop one of them.
+ * This class stores only checksums, not the objects' states.
  */
 class SeenObjects {
   /**
-   * Each object's index into `#numbers` and `#checksums`, by the hash slot of its key and then by its type and key.
-   * There are two levels because a single Map could not hold more than 16 million objects.
+   * Holds each object's index into `#numbers` and `#checksums`. The outer Map is keyed by the hash slot of the object's
+   * key, and the inner Map by the object's type and key. There are two levels because a single Map could not hold more
+   * than 16 million objects.
    */
   readonly #places = new Map<number, Map<string, number>>();
   readonly #numbers: number[] = [];
@@ -126,7 +125,7 @@ class SeenObjects {
     this.#places.set(slot, places);
     const name = `${record.type} ${record.key}`;
     // Replace undefined by null, for speed. JSON has no undefined, so `valueToJson` takes a slow path for a record that
-    // contains it, which would be every record.
+    // contains undefined. Without the replacement, every record would take that path.
     const checksum = crc32(valueToJson({ ...record, version: record.version ?? null, wakeAt: record.wakeAt ?? null }));
     const place = places.get(name);
     if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];

@@ -73,8 +73,8 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
 }
 
 /**
- * Calls a method of an object, and prints the result. A `Refusal` is an answer of the object, so it goes to stdout, but
- * the exit code is 1.
+ * Calls a method of an object, and prints the result. A `Refusal` counts as the object's answer, so it is printed to
+ * stdout, but the exit code is 1.
  */
 export async function callObject(call: Call, named: NamedObject, method: string, json = "[]"): Promise<number> {
   const { keyspace, type, key } = named;

@@ -1,4 +1,4 @@
-/** Reads a file with one object per line, as `object export` writes it or as an editor has saved it since. */
+/** Reads a file with one object per line. `object export` writes such a file, and an editor may have saved it since. */
 
 import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
@@ -44,7 +44,10 @@ export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine>
   }
 }
 
-/** Yields the text in pieces. Every line ends with "\n". `lineNumber` gives the line that the reader has reached. */
+/**
+ * Yields the text in pieces. Every line ends with "\n". `lineNumber` returns the number of the line that the caller has
+ * reached.
+ */
 async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<string> {
   let decoder: ReturnType<typeof decoderFor> | undefined;
   let last = "";
@@ -90,7 +93,7 @@ function recordOf(line: string, place: string): ObjectRecord {
     throw invalid(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
   // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. The whitespace may be
-  // a byte-order mark, which JSON does not allow. Concatenating files puts such marks in the middle.
+  // a byte-order mark, which JSON does not allow. Concatenation puts such marks in the middle of a file.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const fields = Object(valueFromJson(json, place));
   const { type, key, version, wakeAt, expireAt, timers, collection, rows } = fields;

@@ -12,7 +12,9 @@ import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { typesOf, withKeyspace } from "../common/objects.js";
 
-/** The arguments of an `object` subcommand. An omitted type or key selects all. */
+/**
+ * The arguments of an `object` subcommand. Omitting the type selects all types, and omitting the key selects all keys.
+ */
 export interface ObjectSelector {
   readonly keyspace: string;
   readonly type: string | undefined;
@@ -112,7 +114,7 @@ function withType<T>(
   });
 }
 
-/** Refuses a type that neither the module nor any shard knows, which is most likely a typing mistake. */
+/** Refuses a type that is unknown to the module and to all shards. Such a type name is most likely a typo. */
 export async function checkType(client: ObjectClient, type: string): Promise<void> {
   const shards = await client.status();
   const known = [

@@ -138,8 +138,8 @@ async function exportArchive(
 }
 
 /**
- * Returns a warning for each type that has stored objects, but that no host's module defines. An import into hosts with
- * the same module would refuse these objects.
+ * Returns a warning for each type that has stored objects but is not defined in any host's module. An import into hosts
+ * with the same module would refuse these objects.
  */
 function orphanNotes(shards: readonly ObjectShardStatus[], only: string | undefined): string[] {
   const known = shards.flatMap(({ versions }) => Object.values(versions).flatMap(Object.keys));

@@ -77,8 +77,8 @@ function exportsOf(namespace: object): object {
 }
 
 /**
- * Imports a module, and bundles it first if it is TypeScript. Node loads JavaScript by itself, unless that JavaScript
- * imports TypeScript which this version of Node cannot run.
+ * Imports a module, and bundles it first if it is TypeScript. A JavaScript module is bundled only if it imports
+ * TypeScript that this version of Node cannot run. Otherwise Node loads the JavaScript directly.
  */
 async function importModule(path: string): Promise<object> {
   if (!isTypeScript(path)) {
@@ -92,7 +92,7 @@ async function importModule(path: string): Promise<object> {
   return await importTypeScript(path);
 }
 
-/** Returns the error's message, and the location in the application's code where it was thrown. */
+/** Returns the error's message, and the location in the application's code that threw the error. */
 function whyNotLoaded(error: unknown): string {
   const lines = String(Object(error).stack).split("\n");
   const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
@@ -112,8 +112,8 @@ function commonJsAdvice(path: string, error: unknown): string {
 }
 
 /**
- * The app of a module that exports definitions made by `defineObject`; undefined if it exports none. The app has the
- * name that the module exports as `app`, or else the name of the file. Throws DL_ERR_APP_INVALID.
+ * Returns the app for a module's exported `defineObject` definitions, or undefined if the module exports none. The app
+ * has the name that the module exports as `app`, or else the name of the file. Throws DL_ERR_APP_INVALID.
  */
 function objectAppOf(namespace: object, path: string, named?: string): App | undefined {
   const definitions = Object.values(namespace).filter(isObjectDefinition);
@@ -129,9 +129,9 @@ function objectAppOf(namespace: object, path: string, named?: string): App | und
 }
 
 /**
- * Makes an app use this package's state machine for objects. A module may export an app that was made by `objectApp` of
- * another installed copy of Drumline. The host can run only its own implementation, so this creates a state machine
- * with the same definitions. `exported` is the app as the module exports it.
+ * Makes an app use this package's state machine for objects. A module may export an app that it has made with the
+ * `objectApp` function from another installed copy of Drumline. The host can run only its own implementation, so this
+ * function creates a state machine with the same definitions. `exported` is the app as the module exports it.
  */
 function withOwnObjects(app: App, exported: unknown): App {
   const marks = HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true };

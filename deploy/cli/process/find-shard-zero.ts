@@ -13,8 +13,8 @@ import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
 const ASK_MS = 2_000;
 
 /**
- * What a waiting master says about itself: its Raft address, and whether it is a spare (a standby that replaces a lost
- * master) or has an empty directory.
+ * What a waiting master says about itself. It sends its Raft address as `spareAddress` if it is a spare (a standby that
+ * replaces a lost master), or as `emptyAddress` if it has an empty directory.
  */
 type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
 

@@ -1,4 +1,4 @@
-/** Calls `onHostStart` of the apps of a host that `nodehost` or `serve` has opened. */
+/** Calls each app's `onHostStart` after `nodehost` or `serve` has opened a host. */
 import { once } from "node:events";
 import type { App, HostStartContext } from "../../../nodehost/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
@@ -7,7 +7,7 @@ import type { ProcessLifecycle } from "./process-lifecycle.js";
 
 /**
  * Calls each app's `onHostStart`, one after the other. If a call throws, logs its stack and rejects with
- * DL_ERR_APP_INVALID. A shutdown ends the wait, also for an app that ignores its signal.
+ * DL_ERR_APP_INVALID. On shutdown, this function stops waiting for the call, even if the app ignores its abort signal.
  */
 export async function runHostStartHooks(
   apps: readonly App[],

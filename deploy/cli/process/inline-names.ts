@@ -8,7 +8,7 @@
 
 const HELPER = "__name";
 const INLINE = '((named, value) => Object.defineProperty(named, "name", { value, configurable: true }))';
-/** Matches a call of the helper. esbuild writes it as a statement, or after its annotation for a pure expression. */
+/** Matches a call of the helper. esbuild writes the call as a statement, or after a pure-expression annotation. */
 const CALL = /(?<=^ *|\/\* @__PURE__ \*\/ )__name(?=\()/g;
 const DIGITS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 /**

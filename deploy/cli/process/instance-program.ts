@@ -1,4 +1,4 @@
-/** The process of one of several NodeHosts on this machine; run-instances.ts starts it. */
+/** A process that runs one of this machine's several NodeHosts. run-instances.ts starts the process. */
 import "./quiet-grpc.js";
 import { awaitParent } from "../../../shared/instances/index.js";
 import { EXIT } from "../common/failure.js";
@@ -16,9 +16,9 @@ const fields = { instance: parent.instance };
 const lifecycle = new ProcessLifecycle(json);
 
 /**
- * Returns why this process is not ready even if its own host is, or "". The machine runs several host processes, called
- * instances. The first instance also reports the others that are not ready, because health checks of a machine usually
- * ask only one port.
+ * Returns a reason why this process is not ready even if its own host is ready, or "" if there is none. The machine
+ * runs several host processes, called instances. The first instance also reports which other instances are not ready,
+ * because a machine's health checks usually ask only one port.
  */
 function notReady(): string {
   const others = parent.notReady.filter((instance) => instance !== parent.instance);

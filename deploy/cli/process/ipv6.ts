@@ -1,4 +1,7 @@
-/** `::` binds all interfaces of both IP versions, but fails on a kernel without IPv6. There it is replaced by `0.0.0.0`. */
+/**
+ * `::` binds all interfaces of both IP versions, but fails on a kernel without IPv6. On such a kernel, `::` is replaced
+ * by `0.0.0.0`.
+ */
 import { createServer } from "node:net";
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { systemCode } from "../../../shared/errors.js";

@@ -3,9 +3,9 @@
  * setting `masters`, the masters are asked for the missing values. Without that setting, or if the masters do not
  * answer, the deployment id is requested over NATS.
  *
- * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately. It uses
- * the NATS servers that the masters named last, or the default server. Whenever it reaches none of these servers, it
- * asks the masters again.
+ * Invariant: only a new host without a deployment id waits for a master. Every other host starts immediately. Such a
+ * host uses the NATS servers that the masters named most recently, or the default server. Whenever the host reaches
+ * none of these servers, it asks the masters again.
  */
 import { readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,13 +23,13 @@ import { connectBus } from "./process-setup.js";
 
 const ASK_BUS_MS = 2_000;
 const PAUSE_MS = 250;
-/** In the data directory: the NATS servers that the masters named last, one in each line. */
+/** This file in the data directory lists the NATS servers that the masters named most recently, one per line. */
 const SERVERS_FILE = "nats-servers";
 
 /** The options of `joinMasters`. */
 export interface JoinOptions {
   readonly values: NodeHostConfig;
-  /** False if `values.nats` is only the default. */
+  /** True if `values.nats` was configured, and false if it is only the default. */
   readonly hasNats: boolean;
   readonly env: Env;
   readonly signal: AbortSignal;
@@ -48,8 +48,8 @@ export interface JoinedDeployment {
 interface Answer {
   readonly deploymentId: number;
   /**
-   * The NATS servers that the masters name. Empty if they name none, or have answered only over NATS, and not through
-   * their API.
+   * The NATS servers that the masters name. The list is empty if the masters name none. It is also empty if they have
+   * answered only over NATS, and not through their API.
    */
   readonly servers: readonly string[];
 }
@@ -71,7 +71,7 @@ export async function joinMasters(options: JoinOptions): Promise<JoinedDeploymen
   const path = join(values.data, SERVERS_FILE);
   const first = stored === undefined ? (answer?.servers ?? (await masters.serversOf(deploymentId))) : readServers(path);
   // A host that starts with the default NATS server keeps that server in its list, even after the masters name others.
-  // It may be the only server that this machine reaches.
+  // The default server may be the only one that this machine reaches.
   const defaults = first.length === 0 ? values.nats : [];
   let named = first;
   let isOpen = false;
@@ -93,8 +93,8 @@ export async function joinMasters(options: JoinOptions): Promise<JoinedDeploymen
 }
 
 /**
- * Waits until a master tells the deployment id. It asks the masters' API first, and then NATS (the bus), which may
- * reach masters whose API this machine cannot reach.
+ * Waits until a master reports the deployment id. Asks through the masters' API first, and then over NATS (the bus).
+ * NATS may reach a master even if this machine cannot reach that master's API.
  */
 async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
   const mutualTls = securityOf(values)?.mutualTls;

@@ -1,6 +1,6 @@
 /**
- * A module of objects may export an `onError` handler, which receives the same errors as the option `onError` of
- * `open`.
+ * A module of objects may export an `onError` handler, which receives the same errors as the `onError` option of
+ * `open()`.
  */
 import type { App } from "../../../nodehost/index.js";
 import { type ErrorHandler, isObjectDefinition } from "../../../nodehost/objects.js";

@@ -22,7 +22,7 @@ import { surviveStrayErrors } from "./stray-errors.js";
  * time steps down.
  */
 const HANDOVER_SHARE = 1 / 3;
-/** Ticks to wait after leaders stepped down, so that others can take over. */
+/** Ticks to wait after leaders stepped down, so that other replicas can take over. */
 const HANDOVER_TICKS = 2;
 
 /** The addresses and ids of a host that is ready, as `--json` prints them. */
@@ -30,7 +30,7 @@ export interface ReadyHost {
   readonly raftAddress: string;
   readonly apiAddress: string;
   readonly httpAddress: string;
-  /** Absent without `objectsPort`. */
+  /** Absent if `objectsPort` is not set. */
   readonly objectsAddress?: string;
   readonly hostId: string;
   readonly deploymentId: number;
@@ -41,7 +41,7 @@ export interface ReadyHost {
 export interface OpenNodeHostOptions {
   readonly output: Output;
   readonly values: NodeHostConfig;
-  /** False if `values.nats` is only the default. */
+  /** True if `values.nats` was configured, and false if it is only the default. */
   readonly hasNats: boolean;
   readonly lifecycle: ProcessLifecycle;
   /** Added to every line of the log. */

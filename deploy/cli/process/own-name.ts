@@ -14,8 +14,8 @@ import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { withIpv4Fallback } from "./ipv6.js";
 
 /**
- * A function that looks up the IP address that a host name has on this machine. Its result is undefined if the name has
- * none at the moment.
+ * Looks up a host name on this machine, and resolves to its IP address. The result is undefined if the name has no
+ * address at the moment.
  */
 export type Resolve = (name: string) => Promise<string | undefined>;
 
@@ -47,10 +47,10 @@ export function loopbackWarning(host: string, address: string): string {
 }
 
 /**
- * Returns the settings, possibly with `listenHost` changed to all interfaces. That is needed if this machine's name
- * resolves to a loopback address, and a master or NATS server is on another machine. It is done only if it is safe,
- * that is, if the ports require a certificate. Such a name is logged in any case, unless it is `localhost` or
- * `listenHost` is already set.
+ * Returns the settings, possibly with `listenHost` changed to all interfaces. The change is needed if this machine's
+ * name resolves to a loopback address, and a master or NATS server is on another machine. The change is made only if it
+ * is safe, that is, if the ports require a certificate. With or without the change, a name that resolves to a loopback
+ * address is logged, unless the name is `localhost` or `listenHost` is already set.
  */
 export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
   values: Values,

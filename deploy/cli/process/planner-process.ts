@@ -1,7 +1,7 @@
 /**
  * Runs the planner module, the operator's own code that chooses the hosts for shards, in a child process. A thread
- * would not protect the master: it cannot be terminated during a blocking system call, and its crash or lack of memory
- * can kill the whole process.
+ * would not protect the master: a thread cannot be terminated during a blocking system call, and it can kill the whole
+ * process if it crashes or runs out of memory.
  */
 import { type ChildProcess, fork } from "node:child_process";
 import { resolve } from "node:path";
@@ -20,7 +20,7 @@ export class PlannerProcess implements PlannerRunner {
   readonly #path: string;
   #child: ChildProcess | undefined;
   #call: { readonly answer: (value: unknown) => void; readonly fail: (error: unknown) => void } | undefined;
-  /** Set if the child process has exited or failed, which may happen between two calls. It says why. */
+  /** Why the child process has exited or failed, if it has. The child may exit or fail between two calls. */
   #ended: Error | undefined;
 
   constructor(path: string) {

@@ -31,13 +31,13 @@ import { type ArchiveReader, basesIn, isArchiveDamage, type Position, undefinedI
 
 const MIB = 1024 * 1024;
 /**
- * Minimum interval between the marks that are written while a file stays open. It limits their number, because each
- * mark costs two fsyncs.
+ * Minimum interval between the marks that are written while a file stays open. The interval limits the number of marks,
+ * because each mark costs two fsyncs.
  */
 const MARK_INTERVAL_MS = 1_000;
 /**
- * A file is finished when it reaches either limit. Somebody may make a copy of an archive that has only its finished
- * files. `ageMs` bounds how much recent history such a copy lacks.
+ * A file is finished when it reaches either limit. Somebody may copy only the finished files of an archive. `ageMs`
+ * bounds how much recent history such a copy lacks.
  */
 const FILE = { ageMs: 60_000, bytes: 64 * MIB };
 /**
@@ -57,19 +57,19 @@ export interface WriterOptions {
 }
 
 interface Base {
-  /** The header of its latest file. */
+  /** The header of the base's latest file. */
   header: Header;
   cursor: string;
   bytes: number;
-  /** The sizes of its finished files, by name. */
+  /** The sizes of the base's finished files, by file name. */
   readonly finished: Map<string, number>;
-  /** The time and the size of the base at its first mark, which ends its initial listing of all objects. */
+  /** The time of the base's first mark, and the base's size then. That mark ends the initial listing of all objects. */
   listed: { readonly timeMs: number; readonly bytes: number } | undefined;
 }
 
 interface OpenFile {
   readonly descriptor: number;
-  /** The name that it gets when it is finished. */
+  /** The path that the file gets when it is finished. */
   readonly path: string;
   readonly openedMs: number;
   bytes: number;
@@ -105,8 +105,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Call it before every start of the change feed, including the first. Returns the cursor at which to continue, or
-   * undefined if the feed must begin with a listing of all objects.
+   * Call this method before every start of the change feed, including the first. Returns the cursor at which to
+   * continue, or undefined if the feed must begin with a listing of all objects.
    */
   beginFeed(): string | undefined {
     this.#mustRestart = false;
@@ -161,8 +161,8 @@ export class ArchiveWriter {
   }
 
   /**
-   * Finishes the open file if it is older than `FILE.ageMs`. Call it regularly even if no batches arrive. Batches also
-   * stop arriving when the deployment is lost, and that is when the last file is needed most.
+   * Finishes the open file if it is older than `FILE.ageMs`. Call this method regularly, even if no batches arrive.
+   * Batches also stop arriving when the deployment is lost, and that is when the last file is needed most.
    */
   finishOldFile(): void {
     if (this.#file && Math.abs(this.#options.now() - this.#file.openedMs) >= FILE.ageMs) this.finishFile();
@@ -278,7 +278,7 @@ export class ArchiveWriter {
   #beginFile(base: Base): OpenFile {
     base.header = { ...base.header, file: base.header.file + 1 };
     const path = join(this.#directory, base.header.base, fileName(base.header.file));
-    // This overwrites a file that a crash has left without a checkpoint.
+    // If a crash has left this file without a checkpoint, opening the file overwrites it.
     const descriptor = fs.openSync(path + OPEN_FILE_SUFFIX, "w", 0o600);
     this.#file = { descriptor, path, openedMs: this.#options.now(), bytes: 0, checksum: 0 };
     syncDirectory(dirname(path));
