@@ -2,7 +2,7 @@
 import "./process/quiet-grpc.js";
 import { runCli } from "./program/program.js";
 
-// Not a failure: the reader of the output has stopped reading, like `head` (EPIPE), or the terminal is closed (EIO).
+// It is not a failure if the output's reader stops reading, as `head` does (EPIPE), or if the terminal is closed (EIO).
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {
   if (error.code === "EPIPE" || (error.code === "EIO" && process.stdout.isTTY)) process.exit();
   throw error;
@@ -13,7 +13,7 @@ runCli(process.argv.slice(2)).then(
     process.exitCode = code;
   },
   (bug: unknown) => {
-    // All expected errors have become exit codes. This is a bug, so its stack trace is printed.
+    // All expected errors have become exit codes. An error that gets here is a bug, so its stack trace is printed.
     process.stderr.write(`drumline: ${bug instanceof Error ? (bug.stack ?? bug.message) : String(bug)}\n`);
     process.exit(70);
   },

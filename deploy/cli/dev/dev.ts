@@ -23,16 +23,16 @@ const HOSTS = 3;
 const SHARDS = 4;
 const KEYSPACE = "main";
 const DOWN_AFTER_MS = 5_000;
-/** Limit for a start that hangs; far longer than a slow machine needs. */
+/** Timeout for a startup that hangs. It is far longer than a slow machine needs. */
 const READY_LIMIT_MS = 120_000;
 /**
- * A module that cannot be loaded is tried again after this time, even if no change was seen. It may import a missing
- * file, and the creation of that file would go unnoticed, because only loaded files are watched.
+ * A module that cannot be loaded is tried again after this time, even if no change was seen. The module may import a
+ * missing file. The creation of that file would go unnoticed, because only loaded files are watched.
  */
 const RETRY_MS = 3_000;
 const PROGRAM = fileURLToPath(new URL("../dev-program.js", import.meta.url));
 
-/** Flags of the command. Those for objects are passed on to the hosts. */
+/** The flags of `drumline dev`. `objectsHosts` and `objectsOrigins` are passed on to the hosts. */
 export interface DevFlags {
   readonly data?: string;
   readonly ports?: string;
@@ -93,8 +93,8 @@ interface Running {
 }
 
 /**
- * Until `stop` aborts, restarts the hosts after each change of a source file, and restarts those that exit. No host is
- * started with a broken module.
+ * Until `stop` aborts, restarts the hosts after each change of a source file, and restarts any host that exits. No host
+ * is started with a broken module.
  */
 async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
   const hosts = new DevHosts(cluster, output, stop);
@@ -120,7 +120,7 @@ async function follow({ output, cluster, stop }: Running, path: string, first: C
   }
 }
 
-/** Checks the changed module. Resolves to a description of the problem if the hosts cannot use it. */
+/** Checks the changed module. If the hosts cannot use the module, resolves to a description of the problem. */
 async function checkAgain(path: string, app: string, stop: AbortSignal): Promise<CheckedModule | string> {
   const checked = await checkModule(path, stop).catch(errorText);
   if (typeof checked === "string" || checked.app === app) return checked;
@@ -148,7 +148,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
   await cluster.startHosts(HOSTS);
   const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
   try {
-    // Retry, because a new master first waits for hosts that it may not know yet.
+    // Retry, because a new master first waits in case there are hosts that it does not know yet.
     for (const endMs = performance.now() + READY_LIMIT_MS; ; await sleep(100)) {
       try {
         await confirmMove(masters);

@@ -1,6 +1,6 @@
 /**
- * Shows in the terminal of `drumline dev` what the application prints on the hosts, and the events of their logs that
- * concern it. Everything else stays in the log files.
+ * Shows two kinds of host output in the terminal of `drumline dev`: what the application prints, and the log events
+ * that concern the application. Everything else stays in the log files.
  */
 import { escapeControlChars } from "../common/escape.js";
 import type { Output } from "../common/output.js";
@@ -37,8 +37,8 @@ function fieldsOf(text: string): Fields {
 }
 
 /**
- * Formats a log event, or returns no lines if it is not worth showing. All text is escaped, because the callers of
- * objects choose the keys, and may choose the text of an error.
+ * Formats a log event, or returns no lines if it is not worth showing. All text is escaped, because it can come from
+ * callers: they choose the object keys, and may choose the text of an error.
  */
 function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
   // Drop `text` if the stack trace begins with the same text. The two differ if the error has codes or causes.

@@ -1,5 +1,5 @@
 /**
- * Learns which source files this process loads, from the bundler and from V8. So it does not matter whether they are
+ * Learns from the bundler and from V8 which source files this process loads. So it does not matter whether a file is
  * reached by `import`, `require`, a `#name` or a computed path. Hooks of the module loader are not used, because they
  * would miss `require` in Node 20.
  */
@@ -57,8 +57,8 @@ export function trackLoadedFiles(): () => LoadedFile[] {
 }
 
 /**
- * Returns the project's own files that this tsconfig.json names in `extends`. It uses a regular expression instead of
- * `JSON.parse`, because the file may have comments.
+ * Returns the files that this tsconfig.json names in `extends`, but only the project's own. The function uses a regular
+ * expression instead of `JSON.parse`, because the file may have comments.
  */
 function basesOf(path: string): string[] {
   const [, list = ""] =

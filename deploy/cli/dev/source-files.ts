@@ -1,14 +1,14 @@
 /**
- * The source files of a module that `drumline dev` watches: those that check-module.ts has loaded, and those that the
- * hosts load later, for example inside of a command. They are polled, because editors may save a file by replacing it,
- * which ends a file-system watch on it.
+ * Watches a module's source files for `drumline dev`. These are the files that check-module.ts has loaded, and the
+ * files that the hosts load later, for example inside a command. The files are polled, because an editor may save a
+ * file by replacing it, which would end a file-system watch.
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { fileFingerprint, type LoadedFile } from "./loaded-files.js";
 
 /**
- * Name of the file to which the hosts append a line of JSON for each file that they load. It lies beside their
- * configuration file.
+ * File name of a log that lies beside the hosts' configuration file. The hosts append one line of JSON to this log for
+ * each file that they load.
  */
 export const LOADED_FILES_LOG_NAME = "loaded-files.jsonl";
 /** Interval at which `drumline dev` checks its source files for changes. */

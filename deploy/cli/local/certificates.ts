@@ -17,7 +17,7 @@ import { callerOf, isRole, ROLES } from "../../../shared/tls/identity.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
-/** The path leads out of dist, where this file runs, because the script exists only in the source folder. */
+/** This file runs from dist, but the script exists only in the source folder, so the path leads out of dist. */
 const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
 const DEFAULT_CLIENTS: readonly CertificateSpec[] = [
   { kind: "client", name: ADMIN_CERTIFICATE, more: ["admin"], isDefault: true },
@@ -26,7 +26,7 @@ const DEFAULT_CLIENTS: readonly CertificateSpec[] = [
 /** certificates.sh adds these names to the certificate of every machine. */
 const LOCAL_NAMES = ["localhost", "127.0.0.1"];
 const NAME = /^[A-Za-z0-9_][\w-]*(\.[\w-]+)*$/;
-/** The limit of X.509 for the name in a subject. */
+/** The maximum length that X.509 allows for the name in a certificate's subject. */
 const NAME_CHARS_MAX = 64;
 /**
  * Matches the names of the CA files, which lie beside the certificates' directories. No certificate may have such a
@@ -132,8 +132,8 @@ function clientOf(word: string): CertificateSpec {
 }
 
 /**
- * Returns the warning for a renewal that turns a client's certificate into a machine's, or the reverse. Without it, a
- * forgotten `--client` would silently give a client the rights of a machine.
+ * Returns the warning for a renewal that turns a client's certificate into a machine's, or the reverse. Without the
+ * warning, a forgotten `--client` would silently give a client the rights of a machine.
  */
 function changeOfKind(directory: string, name: string, { kind, more }: Existing): string {
   const [change, flag] =

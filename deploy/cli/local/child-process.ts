@@ -1,7 +1,7 @@
 /**
- * A child process that runs the CLI, with its log in a file. It has an IPC channel, so that it exits when this process
- * ends for any reason. It has its own process group, so that Ctrl-C reaches only the parent, which shuts its children
- * down gracefully and in the right order.
+ * A child process that runs the CLI, with its log in a file. The child has an IPC channel, so that it exits when its
+ * parent ends for any reason. The child also has its own process group, so that Ctrl-C reaches only the parent, which
+ * shuts its children down gracefully and in the right order.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { once } from "node:events";
@@ -20,7 +20,7 @@ export interface ProcessOptions {
   readonly logPath: string;
   readonly cwd?: string;
   readonly readyLimitMs?: number;
-  /** Added to the environment of this process. */
+  /** Variables that the child gets in addition to the parent's environment. */
   readonly env?: Readonly<Record<string, string>>;
   /** Called for every line on stdout. */
   readonly onLine?: (line: string) => void;
@@ -28,7 +28,7 @@ export interface ProcessOptions {
   readonly onOutput?: ((line: ProcessLine) => void) | undefined;
 }
 
-/** A line that the process with this name has written. */
+/** One line of output from the child process called `name`. */
 export interface ProcessLine {
   readonly name: string;
   readonly stream: "stdout" | "stderr";
@@ -108,7 +108,7 @@ export class DrumlineProcess {
     return this.#ready;
   }
 
-  /** Sends SIGKILL, which simulates a power failure of this process. */
+  /** Sends SIGKILL, which simulates a power failure for the child process. */
   async kill(): Promise<void> {
     if (this.running) this.#child.kill("SIGKILL");
     await this.exited;
@@ -191,7 +191,7 @@ export function parseReadyLine(line: string): ReadyLine | undefined {
 }
 
 /**
- * Returns the environment for a child process: without this process's Drumline settings, and with the variables that
+ * Returns the environment for a child process. It omits the parent's Drumline settings, and includes the variables that
  * must be set before Node starts.
  */
 export function childEnvironment(): NodeJS.ProcessEnv {

@@ -1,8 +1,8 @@
 /**
  * Runs a deployment on this machine until its work is done or the user stops it.
  *
- * Invariants: no child process outlives this one, however it ends. After a signal, or if the terminal is closed, no
- * temporary directory is left.
+ * Invariants: no child process outlives this process, no matter how this process ends. After a signal, or if the
+ * terminal is closed, no temporary directory is left.
  */
 import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
 import { constants, tmpdir } from "node:os";
@@ -13,7 +13,10 @@ import { type ClusterOptions, LocalCluster } from "./local-cluster.js";
 export interface ClusterLifecycleOptions extends Omit<ClusterOptions, "directory"> {
   /** The name of the CLI command, such as "demo". It becomes part of the temporary directory's name. */
   readonly name: string;
-  /** Directory for data and logs, which is kept. Default: a temporary one, which is removed unless the work failed. */
+  /**
+   * Directory for data and logs. It is kept afterwards. The default is a temporary directory, which is removed unless
+   * the work failed.
+   */
   readonly keep?: string | undefined;
 }
 
@@ -85,7 +88,7 @@ export async function withCluster(
   return code;
 }
 
-/** The exit code that a shell reports for a process ended by this signal. */
+/** The exit code that a shell reports for a process that was ended by the signal named in `stop.reason`. */
 export function exitCodeOf(stop: AbortSignal): number {
   return 128 + constants.signals[stop.reason as NodeJS.Signals];
 }

@@ -52,7 +52,7 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     );
 }
 
-/** Parses `--masters`, a list of ports or host:port. Each master uses this port and the two above it. */
+/** Parses `--masters`, a list of ports or host:port. Each master uses its listed port and the next two. */
 function masterAddresses(text: string): string[] {
   const words = text.split(",").map((word) => word.trim());
   const masters = words.map((word) => (/^\d+$/.test(word) ? `127.0.0.1:${word}` : word));
@@ -71,7 +71,7 @@ function masterAddresses(text: string): string[] {
 }
 
 /**
- * Before the file is written, validates it as a master and a host would when they read it. Throws
+ * Validates the file before it is written, with the checks that a master and a host apply when they read it. Throws
  * DL_ERR_INVALID_CONFIG.
  */
 function checkAsRead(file: ConfigFile): void {

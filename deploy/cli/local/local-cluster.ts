@@ -27,9 +27,9 @@ export interface ClusterOptions {
   readonly program?: string;
   /** Additional flags of every master. */
   readonly masterFlags?: readonly string[];
-  /** Additional flags of the host with this number, from 1. */
+  /** Returns additional flags for the host with this number. Hosts are numbered from 1. */
   readonly hostFlags?: (host: number) => readonly string[];
-  /** Hosts keep their ports over restarts. Default false: they use free ports. */
+  /** If true, hosts keep their ports across restarts. By default they use any free ports. */
   readonly fixedHostPorts?: boolean;
   /** Base ports of the masters and of the hosts. Default: free ones. */
   readonly ports?: { readonly masters: readonly number[]; readonly hosts: readonly number[] };
@@ -37,7 +37,7 @@ export interface ClusterOptions {
    * Options for the host processes. By default they run in `directory`, and their output goes only to their log files.
    */
   readonly hostProcess?: Pick<ProcessOptions, "cwd" | "onOutput" | "env" | "readyLimitMs">;
-  /** Id of the deployment, whose data may be in `directory`. Default: `drumline init` makes a new one. */
+  /** Id of the deployment. Its data may already be in `directory`. By default, `drumline init` makes a new id. */
   readonly deploymentId?: number;
   /** URL of a running NATS server. Default: start `drumline broker`. */
   readonly nats?: string;
@@ -48,7 +48,7 @@ export interface Member {
   /** For example "master-1" or "host-3". */
   readonly name: string;
   readonly dataDir: string;
-  /** The base port; 0 = free ports. */
+  /** The base port, or 0 if the process uses any free ports. */
   readonly ports: number;
   process: DrumlineProcess;
   raftAddress: string;
@@ -96,7 +96,7 @@ export class LocalCluster {
     return this.#control;
   }
 
-  /** Starts the broker, unless a NATS server is given. After a restart it has the same port. */
+  /** Starts the broker, unless a NATS server is given. A restarted broker keeps its port. */
   async startBroker(): Promise<void> {
     if (this.#options.nats !== undefined) return;
     const broker = this.#spawn("broker", ["broker", "--port", String(this.#brokerPort), "--json"]);
@@ -224,7 +224,7 @@ export class LocalCluster {
     return [...hosts, ...masters, broker].every(Boolean);
   }
 
-  /** URL of the dashboard of the `watched` master if it runs, otherwise of another one; empty if none runs. */
+  /** The dashboard URL of a running master, preferably the `watched` master. Empty if no master is running. */
   get dashboard(): string {
     const all = this.watched === undefined ? this.masters : [this.watched, ...this.masters];
     const master = all.find((one) => one.process.running);
@@ -291,7 +291,10 @@ async function awaitHost(host: Member): Promise<void> {
   }
 }
 
-/** Requests the deployment's status through the master at this address only. A follower asks the leader. */
+/**
+ * Requests the deployment's status through the master at this address only. If that master is a follower, it asks the
+ * leader.
+ */
 export async function statusAt(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
   const client = new MasterClient(apiAddress);
   try {

@@ -33,8 +33,8 @@ export async function freePortTriples(count: number): Promise<number[]> {
 
 /**
  * Reserves the ports if all of them are free, by listening on `markPort` until this process exits. The operating system
- * frees that port however the process ends, so the reservation cannot outlive the process. Resolves to undefined on
- * success, or else to a port that is not free.
+ * frees `markPort` no matter how the process ends, so the reservation cannot outlive the process. Resolves to undefined
+ * on success, or else to a port that is not free.
  */
 export async function claimPorts(ports: readonly number[], markPort: number): Promise<number | undefined> {
   const mark = await tryListen(markPort);

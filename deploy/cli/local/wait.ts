@@ -32,8 +32,8 @@ export class Deadline {
   }
 
   /**
-   * Repeats the probe until its result is neither undefined nor false. If the probe throws, it is repeated, too; after
-   * a timeout the message contains its last error.
+   * Repeats the probe while it returns undefined or false. A probe that throws is also repeated, unless it throws a
+   * `ClusterFailure`. After a timeout, the error message contains the probe's last error.
    */
   async until<T>(
     what: string,

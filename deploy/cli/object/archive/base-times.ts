@@ -1,8 +1,8 @@
 /**
  * Estimates cheaply which times a base covers. A base is a directory of an archive, with a listing of all objects and
- * the changes after it (format.ts). The time in its name is not enough: names always increase, even if the archiver's
- * clock was set back, so a base may contain marks from before that time. The estimated times are not checked against
- * checksums, so they never decide what an export contains.
+ * the changes after it (format.ts). The time in a base's name is not enough, because names always increase, even if the
+ * archiver's clock was set back. So a base may contain marks that are earlier than the time in its name. The estimated
+ * times are not checked against checksums, so they never decide what an export contains.
  */
 import { closeSync, fstatSync, openSync, readdirSync, readSync } from "node:fs";
 import { join } from "node:path";
@@ -30,8 +30,8 @@ export function* sampleTimes(directory: string, base: string): Generator<number>
 /**
  * True if the first of these base directories may be deleted, because it is not needed to recover any time within the
  * last `keepMs`. A base covers the time until the next base begins. Times in the future come from a wrong clock, and
- * are ignored. Otherwise they would keep this base from expiring, and with it every later base, because bases are
- * deleted oldest first.
+ * are ignored. If they counted, they would keep the first base from expiring. No later base could expire either,
+ * because bases are deleted oldest first.
  */
 export function isOldestBaseExpired(
   directory: string,

@@ -1,4 +1,4 @@
-/** `object export --from --at`: the objects at a mark of an archive, without masters or hosts. */
+/** `object export --from --at`: exports the objects as of one mark of an archive, without masters or hosts. */
 
 import { basename, dirname } from "node:path";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";

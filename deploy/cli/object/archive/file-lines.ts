@@ -1,10 +1,10 @@
-/** Reads the lines of a file that this program has written, byte for byte. */
+/** Reads back, byte for byte, the lines of a file that this program has written. */
 import { readSync } from "node:fs";
 
 const CHUNK_BYTES = 64 * 1024;
 const LINE_FEED = 10;
 
-/** Yields each line with its line feed. The last line lacks it if the file was cut. */
+/** Yields each line with its line feed. If the file was truncated, the last line has no line feed. */
 export function* fileLines(file: number): Generator<Buffer, undefined> {
   let begun: Buffer[] = [];
   for (let position = 0; ; ) {

@@ -3,9 +3,9 @@
  * into memory: each change is split into entries, which are lines of text (not Raft log entries). An external sort
  * brings the entries of an object together, with the latest entry of each row first.
  *
- * An entry is a line of `object, kind, collection, item, age, value`, separated by tabs, which JSON never contains.
- * `age` is a counter that decreases with each change, so later changes sort first. Values stay in their JSON form,
- * including the tags that mark types which JSON lacks.
+ * An entry is a line with the tab-separated fields `object, kind, collection, item, age, value`. JSON never contains a
+ * tab. `age` is a counter that decreases with each change, so later changes sort first. Values stay in their JSON form,
+ * including the tags for non-JSON types.
  */
 import { crc32 } from "node:zlib";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
@@ -17,8 +17,8 @@ import type { LineSorter } from "./sorter.js";
 /** The kinds of entries. Their values sort in the order in which `FoldedObject` must receive them. */
 const KIND = { history: "0", head: "1", timer: "2", row: "3" } as const;
 /**
- * The `age` of the first change. Each line that is to be sorted contains the age of its change, which counts down from
- * this value. So a later change has a lower age, and sorts earlier. All ages have the same number of base-36 digits, so
+ * The `age` of the first change. Ages count down from this value, and each line to be sorted contains the age of its
+ * change. So a later change has a lower age, and sorts earlier. All ages have the same number of base-36 digits, so
  * that they sort as text.
  */
 const FIRST_AGE = 36 ** 9 - 1;
@@ -29,12 +29,11 @@ export interface ObjectName {
   readonly key: string;
 }
 
-/**
- * How recent a change in the archive is. `isLater`: it comes after the mark that `--changed-after` selects.
- * `isInLastBase`: it is in the last base directory (format.ts) that has a mark.
- */
+/** How recent a change in the archive is. */
 export interface ChangeRecency {
+  /** True if the change comes after the mark that `--changed-after` selects. */
   readonly isLater: boolean;
+  /** True if the change is in the last base directory (format.ts) that has a mark. */
   readonly isInLastBase: boolean;
 }
 
@@ -48,7 +47,7 @@ export interface ArchiveExportListener {
 type Present = Extract<RecordChange, { readonly removed: false }>;
 type Head = [version: number, reset: boolean, collections: [name: string, last: number, cleared: boolean][]];
 
-/** Combines the changes in an archive into the lines of an export, which have each object's state at one mark. */
+/** Combines the changes in an archive into the lines of an export. The lines hold each object's state at one mark. */
 export class ArchiveExportBuilder {
   readonly #sorter: LineSorter;
   #age = FIRST_AGE;
@@ -82,7 +81,8 @@ export class ArchiveExportBuilder {
 
   /**
    * Adds one change to the history that decides which objects have changed after `--changed-after`. Call it for the
-   * changes in order, from the base directory (format.ts) that contains that time up to the last mark.
+   * changes in order. Start with the base directory (format.ts) that contains the `--changed-after` time, and end at
+   * the last mark.
    *
    * Each base begins with a listing of all objects, including unchanged ones, so a record alone does not prove a
    * change. Therefore the object's revisions are compared, because a listing does not change the revision.
@@ -200,8 +200,8 @@ class FoldedObject {
 
   /**
    * True if the object belongs in the export. With `--changed-after`, an object that was created after the given time
-   * counts as changed too. The second condition detects such an object: it has no entry from before the given time, and
-   * exists at the archive's last mark.
+   * counts as changed too. The condition after `||` detects such an object: the object has no entry from before the
+   * given time, and exists at the archive's last mark.
    */
   #isChosen(): boolean {
     return this.#isWanted || (!this.#hasEarlierStamp && Boolean(this.#lastStamp));
@@ -210,7 +210,8 @@ class FoldedObject {
   #addHistory(stamp: string, [isLater, isInLastBase, endsTimer]: readonly boolean[]): void {
     if (this.#hasEarlierStamp) return;
     // Each base directory begins with a listing of all objects, so an object that is missing from the last base no
-    // longer exists. That must be inferred: if it was removed between two bases, neither base records the removal.
+    // longer exists. The removal must be inferred: if the object was removed between two bases, neither base records
+    // the removal.
     this.#lastStamp ??= isInLastBase ? stamp : "";
     this.#isWanted ||= stamp !== this.#lastStamp || Boolean(isLater && endsTimer);
     this.#hasEarlierStamp = !isLater;
@@ -256,7 +257,10 @@ function ownFields({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }: 
   return jsonOf({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }).slice(1, -1);
 }
 
-/** Encodes a row key as a string that sorts as the key does in its collection, and has no tab or line feed. */
+/**
+ * Encodes a row key as a string without tabs or line feeds. The strings sort in the same order as the keys do in their
+ * collection.
+ */
 function sortable(key: RowKey): string {
   if (typeof key === "number") return `n${Buffer.from(encodeNumber(key), "latin1").toString("hex")}`;
   return `s${key.replace(/[^!-\uffff]/g, (low) => ` ${low.charCodeAt(0).toString(36)}`)}`;

@@ -16,7 +16,7 @@ export const FORMAT = 1;
 /** Suffix of the one file that is still being written. */
 export const OPEN_FILE_SUFFIX = ".open";
 /**
- * Name of the file that holds the last durable mark. Without it, a reader could not notice that the newest files of an
+ * Name of the file that holds the last durable mark. A reader needs this file to notice that the newest files of an
  * archive are missing.
  */
 export const LAST_MARK_FILE = "last-mark.json";
@@ -44,15 +44,17 @@ export interface Header {
   readonly base: string;
   readonly file: number;
   /**
-   * The last mark before this base directory began, so that a reader notices if the end of the previous base is
-   * missing.
+   * The last mark before this base directory began. It lets a reader notice if the end of the previous base is missing.
    */
   readonly previous?: Mark | undefined;
-  /** Why the previous base directory could not be continued, if the archive has a gap before this base directory. */
+  /**
+   * Set if the archive has a gap before this base directory. It says why the previous base directory could not be
+   * continued.
+   */
   readonly gap?: string | undefined;
 }
 
-/** A line that records the change feed's cursor, at which an archiver can resume, and optionally a mark. */
+/** A line that records the change feed's cursor and, optionally, a mark. An archiver can resume at that cursor. */
 export interface Checkpoint {
   readonly cursor: string;
   readonly mark?: Mark;
@@ -102,8 +104,8 @@ export function sealedLine(content: SealedLineContent, checksum: number): string
 }
 
 /**
- * Verifies the checksum at the end of a line, and parses the line. Returns undefined if the line, or the file before
- * it, has changed since it was written.
+ * Verifies the checksum at the end of a line, and parses the line. Returns undefined if the line, or any earlier part
+ * of the file, has changed since it was written.
  */
 export function unseal(line: Buffer, checksum: number): SealedLineContent | undefined {
   const start = line.subarray(0, -SEAL_BYTES);

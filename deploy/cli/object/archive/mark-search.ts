@@ -1,7 +1,8 @@
 /**
- * Finds the mark of an archive for a time. The archiver's clock may have been corrected in either direction. Whenever
- * it was set back, the times of the marks start again at an earlier value, so the marks form several sequences of
- * increasing times. Each sequence has one candidate: its last mark that is not after the wanted time.
+ * Searches an archive for the mark that belongs to a given time. The archiver's clock may have been corrected in either
+ * direction. Whenever it was set back, the times of the marks start again at an earlier value, so the marks form
+ * several sequences of increasing times. Each sequence has one candidate: its last mark that is not after the wanted
+ * time.
  */
 import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
@@ -19,7 +20,7 @@ const SAMPLE_ERROR_MS = 120_000;
 /** The result of searching an archive for the mark that belongs to a time. */
 export interface FoundMark {
   readonly position: MarkedPosition;
-  /** Other marks that the time may mean, because the clock was set back. */
+  /** Other marks that the wanted time may refer to, because the clock was set back. */
   readonly alternatives: readonly MarkedPosition[];
 }
 
@@ -27,8 +28,8 @@ interface Candidate {
   readonly position: MarkedPosition;
   readonly toMs: number;
   /**
-   * True if no mark is closer to the wanted time in this sequence of increasing times: the mark has exactly that time,
-   * or the next mark is after it.
+   * True if no mark in this sequence of increasing times is closer to the wanted time. Either this mark has exactly the
+   * wanted time, or the next mark is after the wanted time.
    */
   isFinal: boolean;
 }
@@ -53,9 +54,9 @@ export function findLastMark(archive: ArchiveReader): FoundMark | undefined {
 }
 
 /**
- * Finds the latest mark that is not after `timeMs`. If the archiver's clock was set back, and so passed that time
- * twice, the later occurrence wins, since the corrected clock is more likely right. The exact time of a mark always
- * selects that mark. Throws if a closer mark may have been lost.
+ * Finds the latest mark that is not after `timeMs`. The archiver's clock may have passed that time twice, because it
+ * was set back. Then the later occurrence wins, since the corrected clock is more likely right. The exact time of a
+ * mark always selects that mark. Throws if a closer mark may have been lost.
  */
 export function findMark(archive: ArchiveReader, timeMs: number): FoundMark | undefined {
   const candidates: Candidate[] = [];

@@ -22,7 +22,7 @@ export function renderMetrics({ keyspace, directory, mark }: ArchiverStatus, now
 
 /** Starts the archiver's HTTP server. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function serveMetrics(address: string, status: () => ArchiverStatus): Promise<HttpServer> {
-  // Imported late, because that module loads the code of a host, which an archiver does not need otherwise.
+  // Import the HTTP server only here, because it loads host code that an archiver needs for nothing else.
   const { startHttpServer } = await import("../../../server/http-server.js");
   return await startHttpServer({
     address,

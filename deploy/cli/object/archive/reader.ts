@@ -111,8 +111,8 @@ export class ArchiveReader {
       yield position;
     }
     // The next base's header, or else `LAST_MARK_FILE`, names the last mark that was written. Exactly that mark must be
-    // in this base, unless it belongs to an earlier base. Finding a mark with a later time instead does not prove that
-    // the base is complete, because the clock may have been set back.
+    // in this base, unless it belongs to an earlier base. A mark with a later time does not prove that the base is
+    // complete, because the clock may have been set back.
     const expected = this.#markAfter(base);
     if (expected === undefined || times.has(expected.to) || expected.to < earliest) return;
     const what = `the archive had a mark at ${expected.to}, but ${join(this.directory, base)} ends before it`;
@@ -172,8 +172,8 @@ export class ArchiveReader {
       } finally {
         closeSync(file);
       }
-      // A finished file must close with an end line. The last file need not while it is open, because a crash may leave
-      // any bytes after its last checkpoint.
+      // A finished file must close with an end line. The last file is exempt while it is open, because a crash may
+      // leave any bytes after its last checkpoint.
       if (isEnded || (isOpen && number === count)) continue;
       throw damaged(
         `${path}${isOpen ? OPEN_FILE_SUFFIX : ""} is cut off or was changed, at or after line ${verifiedLines + 1}`,

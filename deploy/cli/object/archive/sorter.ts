@@ -1,16 +1,15 @@
 /**
- * An external merge sort of lines. Lines that exceed the memory limit are written to sorted temporary files, called
- * runs.
+ * An external merge sort of lines. When the buffered lines exceed the memory limit, they are written to sorted
+ * temporary files, called runs.
  */
 import { closeSync, openSync, unlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { errorText, OpError } from "../../../../shared/errors.js";
 import { fileLines } from "./file-lines.js";
 
-/**
- * `MEMORY_CHARS` limits the characters that are buffered in memory. `LINE_CHARS` is the overhead counted for each line.
- */
+/** Limit for the number of characters that are buffered in memory. */
 const MEMORY_CHARS = 24 * 1024 * 1024;
+/** The overhead that is counted for each line, in characters. */
 const LINE_CHARS = 200;
 const WRITE_CHARS = 256 * 1024;
 /**
@@ -28,8 +27,8 @@ export class LineSorter {
   #held: string[] = [];
   #heldChars = 0;
   /**
-   * The file descriptors of the sorted temporary files (runs), indexed by the number of merges that their lines have
-   * been through.
+   * The file descriptors of the sorted temporary files (runs). `#runs[n]` holds the runs whose lines have been through
+   * n merges.
    */
   readonly #runs: number[][] = [];
 
@@ -38,7 +37,7 @@ export class LineSorter {
     this.#memoryChars = memoryChars;
   }
 
-  /** The line must be well-formed Unicode without a line feed. */
+  /** Adds a line, which must be well-formed Unicode without a line feed. */
   add(line: string): void {
     this.#held.push(line);
     this.#heldChars += line.length + LINE_CHARS;

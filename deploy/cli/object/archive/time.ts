@@ -1,4 +1,4 @@
-/** Times and durations as people type them for an archive, and as the commands print them. */
+/** Parses the times and durations that users give to the archive commands, and formats times for output. */
 import { invalid, mismatch } from "../../../../shared/input/arguments.js";
 import { parseDuration } from "../../../../shared/text/duration.js";
 
@@ -41,8 +41,8 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
   const date = day ?? clockAt(nowMs, offset).slice(0, 10);
   const clock = `${date}T${time.padStart(5, "0")}:${seconds}.${fraction.padEnd(3, "0").slice(0, 3)}`;
   const timeMs = Date.parse(hours === undefined ? clock : `${clock}${hours}:${minutes}`);
-  // Check by formatting the time again: `Date` silently moves February 30, or an hour that daylight saving skips, to
-  // another time.
+  // Check by formatting the time again: `Date` silently replaces a nonexistent time with another one. Examples are
+  // February 30 and an hour that daylight saving skips.
   if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
   throw invalid(mismatch(flag, word, "a day and a time that exist"));
 }
