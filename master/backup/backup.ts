@@ -1,14 +1,15 @@
 /**
  * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports
- * shard 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects
- * are exported from a consistent cut, in which no message between them is lost or duplicated (keyspace-cut.ts).
+ * shard 0. Every other shard is exported by a host that has one of its replicas, preferably a follower. The shards of a
+ * keyspace of objects are exported from a consistent cut, in which no message between them is lost or duplicated
+ * (keyspace-cut.ts).
  *
  *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
- *                                     /started.json          until the end: how many shards it should have
+ *                                     /started.json          the expected number of shards; kept until the backup ends
  *                                     /backup.json           written last: contents and failures
  *
- * Invariants: the exports of a keyspace that counts as consistent all come from one cut. A backup that has not failed
- * overlaps no split (backup-splits.ts).
+ * Invariants: the exports of a keyspace that counts as consistent all come from one cut. A backup that overlaps a split
+ * counts as failed (backup-splits.ts).
  */
 import type { ClientAccess } from "../../shared/client/index.js";
 import { type Env, pause } from "../../shared/env/env.js";
@@ -31,8 +32,8 @@ export interface BackupOptions {
   /** An absolute path. */
   readonly directory: string;
   /**
-   * True if the directory is the setting `backupDir`. The backups in the `backupDir` of the other masters then count
-   * towards the number to keep.
+   * True if the directory is the setting `backupDir`. In that case, the backups in the other masters' `backupDir` count
+   * towards `keep` too.
    */
   readonly isBackupDir?: boolean;
   /** Number of complete backups of the same kind (full, or masters only) to keep, including this backup. */
@@ -47,7 +48,7 @@ export interface BackupResult {
   readonly failed: number;
   /** Names of the older backups that retention has removed. */
   readonly pruned: readonly string[];
-  /** Warnings about what a restore from this backup may get wrong, although the backup has not failed. */
+  /** Warnings about what a restore from this backup may get wrong. They do not mean that the backup has failed. */
   readonly warnings: readonly string[];
 }
 
@@ -69,7 +70,7 @@ export interface BackupJob {
   readonly target: BackupTarget;
   /** Counts of shards, which `runBackup` updates as it proceeds. */
   readonly progress: { done: number; total: number };
-  /** Called when shard 0 has been exported, so anything that this callback commits is not in the backup. */
+  /** Called after shard 0 has been exported. Anything that this callback commits is therefore not in the backup. */
   readonly onMastersSaved: () => void;
 }
 
@@ -81,15 +82,13 @@ interface Run extends BackupContext, BackupJob {
 }
 
 /**
- * Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. It also limits the
- * attempts to export shard 0, whose export is repeated if a split has overlapped it.
+ * Maximum number of attempts to export a shard or a whole keyspace, if hosts fail during the export. The same limit
+ * applies to the export of shard 0, which is repeated if it has overlapped a split.
  */
 const ATTEMPTS = 3;
-/**
- * `BUSY_MS` is how long an attempt waits for a split to end, or for a replica that is saving another snapshot.
- * `BUSY_POLL_MS` is how often it retries such a replica.
- */
+/** How long an attempt waits for a split to end, or for a replica that is saving another snapshot. */
 const BUSY_MS = 60_000;
+/** The interval between retries on a replica that is saving another snapshot. */
 const BUSY_POLL_MS = 250;
 
 /**
@@ -110,8 +109,8 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     warnings.push(
       `${pluralize(shards.length - single.size, "shard of an unfinished restore is", "shards of unfinished restores are")} left out`,
     );
-  // A shard that a split has retired is saved like any other. It has no objects, but clients with outdated routes still
-  // call it.
+  // A shard that was retired by a split is saved like any other shard. It has no objects, but clients with outdated
+  // routes still call it.
   const retired = [...single].filter((shardId) => findRetiringSplit(db, shardId) !== undefined);
   const exported = [entry];
   try {
@@ -167,8 +166,8 @@ function shardsOf(db: MasterView, mastersOnly: boolean) {
 
 /**
  * Begins the backup at its target, and exports shard 0. The returned `db` is a view of shard 0 with the same splits and
- * slot ranges as that export. That is not guaranteed if a split still overlaps the export when the time or the attempts
- * run out.
+ * slot ranges as that export. But `db` may differ from the export if the time or the attempts run out while a split
+ * still overlaps the export.
  */
 async function exportMasters(run: Run): Promise<{ readonly db: MasterView; readonly entry: BackupEntry }> {
   const { env, store, target, progress, mastersOnly } = run;
@@ -191,8 +190,8 @@ function mastersSource({ store: { host } }: BackupContext): ExportSource {
 }
 
 /**
- * Exports each shard. If `pins` has an earlier state that a host has retained (pinned) for the shard, that state is
- * exported, and otherwise the current state.
+ * Exports each shard. `pins` holds earlier states that hosts have retained (pinned). If a shard is in `pins`, its
+ * pinned state is exported. Otherwise its current state is exported.
  */
 async function exportShards(
   run: Run,
@@ -258,9 +257,9 @@ async function saveWhenFree(
  * Exports all shards of a keyspace from a consistent cut: one state per shard, such that no message between the shards
  * is lost or duplicated. Hosts retain (pin) these states until they are exported (keyspace-cut.ts).
  *
- * A pinned state is lost if its host fails. A later state of that shard would be inconsistent with the others, so the
- * whole keyspace is then pinned again. Shards that cannot be pinned together are still exported, because inconsistent
- * data is better than none.
+ * A pinned state is lost if its host fails. A later state of that shard would be inconsistent with the other shards'
+ * pinned states, so the whole keyspace is then pinned again. Shards that cannot be pinned together are still exported,
+ * because inconsistent data is better than none.
  */
 async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
@@ -272,8 +271,8 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();
     });
-    // No pins means that the shards run a custom state machine. Each shard was then exported at its own moment, so the
-    // keyspace is not listed as consistent.
+    // If there are no pins, the shards run a custom state machine. Each shard was then exported at its own moment, so
+    // the keyspace is not listed as consistent.
     if (cut.pins.size === 0) return entries;
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
     else if (attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);

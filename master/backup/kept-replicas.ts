@@ -1,13 +1,13 @@
 /**
- * Keeps the state of replicas that a scrub is about to replace because they differ from the majority. The majority may
- * be wrong, for example after a repair has copied a leader that had diverged. The leading master stores each replica as
- * a backup of its shard, which `restore --as` reads:
+ * Saves the state of replicas that differ from the majority, before a scrub replaces them. The reason is that the
+ * majority may be wrong, for example after a repair has copied the state of a diverged leader. The leading master
+ * stores each replica as a backup of its shard, which `restore --as` reads:
  *
  *   <data directory of the master>/diverged/<time>-shard-<id>-replica-<id>/
  *
  * Invariants: a replica is quarantined (stopped, in order to be replaced) only after its state is stored and checked.
  * Only an operator deletes the state of a replica that was quarantined. Hosts only export a snapshot, as for any
- * backup, so this works whatever version they run.
+ * backup, so these backups work with hosts of any version.
  */
 import * as path from "node:path";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -39,7 +39,9 @@ type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
 const SPARED = { bytes: 2 ** 30, share: 0.1 };
 const CHECK_EVERY_BYTES = 4 * 2 ** 20;
 
-/** Backs up the replicas whose state a scrub has found to differ from the majority, before they are replaced. */
+/**
+ * Backs up diverged replicas before they are replaced. A scrub has found that their state differs from the majority's.
+ */
 export class DivergedReplicaBackups {
   readonly #options: DivergedReplicaBackupsOptions;
   readonly #abort = new AbortController();
@@ -95,7 +97,7 @@ export class DivergedReplicaBackups {
     }
   }
 
-  /** Removes a backup directory. Never rejects, so that it does not hide the error that led to the removal. */
+  /** Removes a backup directory. Never rejects, so that the error that led to the removal is not hidden. */
   async #discard(directory: string): Promise<void> {
     const { files, env } = this.#options;
     await files.remove(directory).catch((error: unknown) => {

@@ -1,18 +1,18 @@
 /**
  * Takes a consistent cut of a keyspace for a backup. It pins a state of each shard, that is, retains that state for a
  * later export. In the pinned states, each message between objects is either still with its sender or has arrived, and
- * no message has arrived that was not sent.
+ * every message that has arrived was also sent.
  *
  * First every shard commits a "hold", during which it accepts no messages from other shards. (This is unrelated to
  * `shard hold`.) Commands continue, and the messages that they send wait in the outboxes. Then each state is pinned,
  * and then the holds are released.
  *
  * Invariants:
- * - No state is pinned before all shards have committed their holds. Otherwise a shard could still accept a message
- *   that its sender has sent after being pinned.
- * - No hold ends before all states are pinned. Otherwise a shard that is already pinned could accept a message, and its
- *   sender would be pinned without it. A hold also expires, in case this master dies. `release` reports whether it has
- *   expired.
+ * - No state is pinned before all shards have committed their holds. Otherwise an already pinned sender could send a
+ *   message, and another shard could still accept that message.
+ * - No hold ends before all states are pinned. Otherwise a shard that is already pinned could accept a message, and the
+ *   sender's pinned state would lack that message too. A hold also expires, in case this master dies. `release` reports
+ *   whether the hold has expired.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -26,8 +26,8 @@ export interface Pin {
 }
 
 /**
- * The calls to shards that `pinConsistentCut` needs. Each call is one attempt, and must have its own timeout. `attempt`
- * counts from 0. It is passed so that the implementation can send retries to other hosts.
+ * The calls to shards that `pinConsistentCut` needs. Each call is one attempt, and must have its own timeout. The
+ * `attempt` argument counts from 0, and is passed so that the implementation can send retries to other hosts.
  */
 export interface ConsistentCutCalls<P extends Pin> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
@@ -38,7 +38,7 @@ export interface ConsistentCutCalls<P extends Pin> {
   pin(shardId: ShardId, attempt: number): Promise<P>;
   /**
    * Ends the hold `id`, so that the shard accepts messages from other shards again. Resolves to true if the shard has
-   * blocked them without a gap from the start of that hold until now.
+   * blocked those messages continuously from the start of that hold until now.
    */
   release(shardId: ShardId, id: string, attempt: number): Promise<boolean>;
 }
@@ -59,16 +59,19 @@ const RETRY_MAX_MS = 500;
 
 type Clock = Pick<Env, "now" | "timers">;
 
-/** The results of one step by shard, and the last errors of the shards that have none. */
+/**
+ * The outcome of one step. `done` has the result of each shard that succeeded. `failed` has the last error of every
+ * other shard.
+ */
 interface Step<T> {
   readonly done: Map<ShardId, T>;
   readonly failed: Map<ShardId, unknown>;
 }
 
 /**
- * Has hosts retain (pin) a state of each shard, such that no message between the shards is lost or duplicated. For
- * that, each shard blocks incoming messages for at most `holdMs`. The first third of that time is allowed for making
- * all shards block, and the second third for pinning.
+ * Asks hosts to retain (pin) a state of each shard, such that no message between the shards is lost or duplicated. To
+ * achieve this, each shard blocks incoming messages for at most `holdMs`. The first third of that time is allowed for
+ * making all shards block, and the second third for pinning.
  */
 export async function pinConsistentCut<P extends Pin>(
   env: Clock & Pick<Env, "random">,
@@ -82,8 +85,8 @@ export async function pinConsistentCut<P extends Pin>(
   const held = await onAll(env, shardIds, beganMs + holdMs / 3, hold);
   const ofObjects = shardIds.filter((shardId) => !hasCode(held.failed.get(shardId), "DL_ERR_INVALID_OPERATION"));
   // A shard without objects rejects `hold` with DL_ERR_INVALID_OPERATION. If some shard did so and none accepted the
-  // hold, the keyspace's app has no objects. Then there are no messages to block, so a shard that did not answer is no
-  // failure.
+  // hold, the keyspace's app has no objects. Then there are no messages to block, so it does not matter if a shard did
+  // not answer.
   if (held.done.size === 0 && ofObjects.length < shardIds.length) return { kind: "pinned", pins: new Map() };
   const notHeld = [...held.failed].filter(([shardId]) => ofObjects.includes(shardId));
   const toPin = notHeld.length === 0 ? ofObjects : [];

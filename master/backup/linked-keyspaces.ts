@@ -1,4 +1,4 @@
-/** Finds the keyspaces whose shards may send messages to each other, and so depend on each other's history. */
+/** Finds the keyspaces whose shards may send messages to each other. Such shards depend on each other's history. */
 import { builtinApps } from "../../nodehost/apps/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
@@ -11,7 +11,7 @@ export interface MessagingKeyspace {
 
 /**
  * Returns the keyspaces that have several shards and may contain objects. Masters know an app only by its name, so they
- * assume that every app that is not built in has objects.
+ * assume that all apps have objects, except the built-in apps.
  */
 export function keyspacesWithCrossShardMessages({
   keyspaces,

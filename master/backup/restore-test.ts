@@ -1,7 +1,7 @@
 /**
- * Tests an export: restores it into a temporary directory in the same way as `drumline master recover` and `drumline
- * data import`, which reads and checks every block. For shard 0 it also starts a master on the result, to decode its
- * state.
+ * Tests an export by restoring it into a temporary directory, in the same way as `drumline master recover` and
+ * `drumline data import`. The restore reads and checks every block. For shard 0, the test also starts a master on the
+ * restored data, to decode the state.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -19,8 +19,8 @@ const READY_MS = 60_000;
  * reason if the export cannot be restored.
  */
 export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
-  // A container may have no writable temporary directory. The fallback is the backup's directory. It is only the second
-  // choice, because it may be on a network file system that has no locks.
+  // A container may have no writable temporary directory. The backup's directory is used only as a fallback, because it
+  // may be on a network file system that has no locks.
   const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));
   try {
     const dataDir = path.join(scratch, "data");

@@ -1,10 +1,10 @@
 /**
- * The dashboard of a master: the files in master/dashboard/page, and under `api/` the queries to the leading master
- * (master/api/dashboard). `api/masters` lists the dashboards of all masters, so that a page can switch if its
- * master fails.
+ * The dashboard of a master. It serves the files in master/dashboard/page. Under `api/`, it serves the queries to the
+ * leading master (master/api/dashboard). `api/masters` lists the dashboards of all masters, so that the web page can
+ * switch to another master if its own master fails.
  *
- * Invariants: the dashboard is read-only. It returns only files from a fixed list and results of `ask`. It calls `ask`
- * for each query at most once per `FRESH_MS`, however many users there are.
+ * Invariants: the dashboard is read-only. It returns only the results of `DashboardOptions.ask` and the files on a
+ * fixed list. It calls `ask` for each query at most once per `FRESH_MS`, however many users there are.
  */
 import { readFileSync } from "node:fs";
 import type { IncomingHttpHeaders } from "node:http";
@@ -48,7 +48,7 @@ const FRESH_MS = 500;
 const ANSWERS_MAX = 64;
 const GZIP_FROM_BYTES = 2_000;
 
-/** The page is in the source folder, while this file runs in dist. */
+/** The files of the web page are in the source folder, but this module runs from `dist`. */
 const FOLDER = new URL("../../../master/dashboard/page/", import.meta.url);
 const FILES: Readonly<Record<string, string>> = {
   "index.html": "text/html; charset=utf-8",
@@ -136,7 +136,7 @@ interface Answer {
   readonly json: string;
 }
 
-/** Caches answers, and shares a running query between all who ask it. */
+/** Caches answers, and lets all callers that ask the same question share one running query. */
 class Answers {
   readonly #env: Env;
   readonly #ask: DashboardOptions["ask"];

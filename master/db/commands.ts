@@ -4,7 +4,7 @@
  * specs and keyspaces that version 1 cannot represent.
  *
  * Commands carry their preconditions, if any (the expected step, attempt, lineage or config change index), because a
- * command that a former leading master proposed may be committed after the commands of its successor.
+ * command from a former leading master may be committed after commands from the new leading master.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
@@ -155,7 +155,7 @@ export type Command =
       readonly text: string;
       readonly atMs: number;
     }
-  /** Raises `nextReplicaId` above the replica ids that hosts report or a backup contains, so that none is reused. */
+  /** Raises `nextReplicaId` above the replica ids found in host reports or in a backup, so that no id is reused. */
   | { readonly kind: "observeReplicaIds"; readonly highest: ReplicaId }
   | { readonly kind: "setLimits"; readonly limits: MasterLimits }
   | { readonly kind: "setFeatureLevel"; readonly level: number }
@@ -171,7 +171,7 @@ export type Command =
   | ScrubCommand
   | SplitCommand;
 
-/** The membership that a shard's leader has reported, which is to be recorded as the shard's confirmed membership. */
+/** A membership that a shard's leader has reported. Shard 0 is to record it as the shard's confirmed membership. */
 export interface MembershipToConfirm {
   readonly shardId: ShardId;
   readonly membership: Membership;

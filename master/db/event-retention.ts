@@ -10,9 +10,9 @@ import { supports } from "./state/supports.js";
 import type { EventRecord } from "./state/types.js";
 
 /**
- * The kinds of events that are dropped first. No event about a host is among them. Otherwise the log could keep the
- * event of a host's failure but drop the event of its return. Then master/loop/event-detector.ts would assume that the
- * host's next failure has already been announced.
+ * The kinds of events that are dropped first. Events about hosts are not in this set. If they were, the log could keep
+ * the event for a host's failure but drop the event for the host's return. Then master/loop/event-detector.ts would
+ * assume that the host's next failure has already been announced.
  */
 const ROUTINE_KINDS: ReadonlySet<string> = new Set([
   ...["operation.opened", "operation.done", "operation.canceled"],

@@ -1,6 +1,6 @@
 /**
- * Derives the events that operators see in the event log from the commands of shard 0. An event is derived when its
- * command is applied, so that all masters record the same events.
+ * Derives events from the commands of shard 0. Operators see these events in the event log. An event is derived when
+ * its command is applied, so that all masters record the same events.
  */
 
 import { pluralize } from "../../shared/text/count.js";
@@ -14,7 +14,7 @@ import type { MasterState } from "./state/state.js";
 import { supports } from "./state/supports.js";
 import type { HostRecord, Operation, Severity } from "./state/types.js";
 
-/** An event for the event log that has no sequence number yet. `event` is its kind. */
+/** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
 export interface NewEvent {
   readonly severity: Severity;
   readonly event: string;
@@ -23,7 +23,7 @@ export interface NewEvent {
   readonly atMs: number;
 }
 
-/** The state before a command was applied, as far as it is needed to describe the command in an event. */
+/** The parts of the state that are needed to describe a command in an event, from before the command was applied. */
 export interface StateBeforeCommand {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;

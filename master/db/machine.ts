@@ -49,8 +49,8 @@ export class MasterDb {
   }
 
   /**
-   * The error that is set once shard 0 reaches a feature level that this version does not support. No further entries
-   * are applied after that.
+   * This error is set once shard 0 reaches a feature level that this Drumline version does not support. From then on,
+   * no further entries are applied.
    */
   get refusal(): OpError | undefined {
     return this.#refusal;
@@ -67,7 +67,8 @@ export class MasterDb {
   }
 
   /**
-   * "hash" returns the hash of the state. Any other query returns the whole state as an immutable view (see table.ts).
+   * The query "hash" returns the hash of the state. Any other query returns the whole state as an immutable view (see
+   * table.ts).
    */
   lookup(query: unknown): MasterView | string {
     return query === "hash" ? this.hash() : this.view();
@@ -81,7 +82,8 @@ export class MasterDb {
 
   /**
    * Returns the current record of one shard. This is cheaper than `view()`. A view shares the tables' hash buckets and
-   * must not change, so after each view the next commands have to copy each bucket that they change (see table.ts).
+   * must not change, so after each call of `view()`, commands have to copy a bucket before they change it (see
+   * table.ts).
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#state.shards.get(shardId);

@@ -19,8 +19,8 @@ export type OperatorCommand =
       readonly atMs: number;
     }
   /**
-   * Declares silent hosts as lost. The masters stop all repairs while a large part of the hosts is silent. Hosts that
-   * are declared lost no longer count towards that part, so this command can let repairs resume.
+   * Declares silent hosts as lost. The masters stop all repairs while a large fraction of the hosts is silent. Hosts
+   * that are declared lost no longer count towards that fraction, so this command can let repairs resume.
    */
   | {
       readonly kind: "acknowledgeLoss";

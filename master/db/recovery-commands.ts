@@ -1,8 +1,8 @@
 /**
  * The commands that finish a recovery of the masters from a backup. The rebuilt shard 0 does not know the shards that
  * were created after the backup. When an operator confirms the recovery, shard 0 first adopts these shards: it records
- * them as their replicas report them. It then records its new lineage as confirmed, and the masters resume planning.
- * update-recovery.ts applies these commands.
+ * them as their replicas report them. Shard 0 then records its own new lineage as confirmed, and the masters resume
+ * planning. update-recovery.ts applies these commands.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
@@ -11,7 +11,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import { readList, readSpec, writeList, writeSpec } from "./state/records.js";
 import type { ShardSpec } from "./state/types.js";
 
-/** A shard that hosts report but shard 0 does not know, with the spec and the membership to record for it. */
+/** A shard that appears in host reports but is unknown to shard 0, with the spec and membership to record for it. */
 export interface ShardToAdopt {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
@@ -21,8 +21,8 @@ export interface ShardToAdopt {
 /** A command that finishes the recovery of the masters from a backup. */
 export type RecoveryCommand =
   /**
-   * Records shards that hosts report but shard 0 does not know. Known shards are not changed. Shards that are created
-   * later get ids above `highestShardId`.
+   * Records shards that appear in host reports but are unknown to shard 0. Known shards are not changed. Shards that
+   * are created later get ids above `highestShardId`.
    */
   | {
       readonly kind: "adoptShards";

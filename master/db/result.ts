@@ -5,8 +5,8 @@ import { type ErrorCode, isErrorCode } from "../../shared/errors.js";
 export interface CommandResult {
   readonly code: "ok" | ErrorCode;
   /**
-   * Usually the id of the created or existing shard or operation, or else 0. Some commands return another number
-   * instead, for example a count or a lineage.
+   * Usually the id of a shard or operation (newly created or already existing), or 0 if there is no such id. Some
+   * commands return another number instead, for example a count or a lineage.
    */
   readonly id: number;
   /** Reason for a refusal; empty if `code` is "ok". */

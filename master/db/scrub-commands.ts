@@ -1,4 +1,4 @@
-/** Commands for replicas whose state differs from that of their shard's majority. Applied by update-scrub.ts. */
+/** Commands for replicas whose state differs from the majority's state in their shard. update-scrub.ts applies them. */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { readList, writeList } from "./state/records.js";

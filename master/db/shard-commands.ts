@@ -43,11 +43,13 @@ export type ShardLifecycleCommand =
       readonly spec: ShardSpec;
       /** The shard's `specRevision` that the caller read. */
       readonly revision: number;
-      /** The change, its reason, and the caller who requested it. */
+      /** Describes what changes, why, and which caller requested the change. */
       readonly reason: string;
       readonly atMs: number;
     }
-  /** Removes the records of deleted shards whose data is gone from all hosts. Ignores shards that are not deleted. */
+  /**
+   * Removes deleted shards' records, once the shards' data is gone from all hosts. Ignores shards that are not deleted.
+   */
   | { readonly kind: "forgetShards"; readonly shardIds: readonly ShardId[] };
 
 const LIFE_KINDS: ReadonlySet<string> = new Set<ShardLifecycleCommand["kind"]>([

@@ -1,7 +1,7 @@
 /**
- * The history of full backups (those of all shards), which is stored in shard 0. Every master therefore knows the
- * results of past backups and which scheduled backup is due, even after a restart. The backup data itself is stored in
- * directories.
+ * The history of full backups, which are backups of all shards. The history is stored in shard 0. Every master
+ * therefore knows the results of past backups and which scheduled backup is due, even after a restart. The backup data
+ * itself is stored in directories.
  *
  * Invariant: if a former leading master finishes its backup late, that does not hide the result of a newer backup.
  */
@@ -76,8 +76,8 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
   const follows = (other: BackupRecord | undefined): boolean =>
     wasRunning || other === undefined || other.startedAtMs <= backup.startedAtMs;
   const isComplete = backup.error === "";
-  // A new leading master may record a backup as interrupted just after the master that made it has recorded it as
-  // complete. Keep the success.
+  // A new leading master may record a backup as interrupted just after the backup's own master has recorded it as
+  // complete. Keep the record that says complete.
   if (!isComplete && backup.id === history.lastComplete?.id) return history;
   const isLast = follows(history.last);
   const lastComplete = isComplete && follows(history.lastComplete) ? backup : history.lastComplete;
@@ -91,8 +91,8 @@ export function applyBackupCommand(history: BackupHistory, c: BackupCommand): Ba
 }
 
 /**
- * Returns the new value of `failedAtMs`. Alerts compare it with the end of the last complete backup, to see which came
- * later. The masters' clocks may differ, so the value is adjusted to keep the true order:
+ * Returns the new value of `failedAtMs`. Alerts compare this value with the end time of the last complete backup, to
+ * see which is later. The masters' clocks may differ, so the value is adjusted to keep the true order:
  * - If the last backup failed, the value is after the end of the last complete backup.
  * - Otherwise the value is not after that end.
  */

@@ -4,8 +4,8 @@
  * stays the default. Copies (new keyspaces that are made from a backup) do not count until they are promoted to
  * ordinary keyspaces.
  *
- * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it, and the states of
- * the masters would differ.
+ * Invariant: `lastOnlyKeyspace` stays "" below feature level 4, because older masters do not set it. If newer masters
+ * set it, the masters' states would differ.
  */
 import type { MasterState, MasterView } from "./state.js";
 import { supports } from "./supports.js";
@@ -17,8 +17,8 @@ function ordinaryNames({ keyspaces }: Keyspaces): string[] {
 }
 
 /**
- * If there is exactly one ordinary keyspace, records it so that it remains the default. Must be called just before
- * another ordinary keyspace is added.
+ * If there is exactly one ordinary keyspace, records it so that it remains the default. This function must be called
+ * just before another ordinary keyspace is added.
  */
 export function rememberOnlyKeyspace(state: MasterState): void {
   const [only, ...others] = ordinaryNames(state);
@@ -26,8 +26,9 @@ export function rememberOnlyKeyspace(state: MasterState): void {
 }
 
 /**
- * Returns the name of the default keyspace, which clients that name no keyspace use. Undefined if there is no default,
- * or if there are fewer than two ordinary keyspaces (those that are not marked as restored from a backup).
+ * Returns the name of the default keyspace. Clients use it if they do not name a keyspace. Returns undefined if there
+ * is no default, or if there are fewer than two ordinary keyspaces. A keyspace is ordinary unless it is marked as
+ * restored from a backup.
  */
 export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
   const names = ordinaryNames(db);

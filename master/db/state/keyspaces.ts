@@ -3,7 +3,7 @@
  * and a keyspace assigns each range of slots to one shard. update-keyspaces.ts applies the commands.
  *
  * Invariants: the ranges of a keyspace cover every slot exactly once. Once a range has a shard, neither its bounds nor
- * its shard change, because its objects are stored there. Only a split replaces it, with two smaller ranges
+ * its shard change, because its objects are stored there. Only a split can replace the range, with two smaller ranges
  * (splits.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
@@ -31,7 +31,10 @@ export const KEYSPACE_SHARDS_MAX = 1_024;
 /** The masters' replicated record of one keyspace. */
 export interface KeyspaceRecord {
   readonly name: string;
-  /** The spec for the keyspace's shards. `spec.name` is the keyspace's name, to which shards add -1, -2, and so on. */
+  /**
+   * The spec for the keyspace's shards. `spec.name` is the keyspace's name. The shards are named `<keyspace>-1`,
+   * `<keyspace>-2`, and so on.
+   */
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
