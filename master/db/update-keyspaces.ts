@@ -66,8 +66,8 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
     wanted: c.isAuto ? "auto" : 0,
   } as const;
   // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. Those versions
-  // cannot read the field `growth`. So setting it makes them refuse a backup of shard 0, instead of restoring wrong
-  // ranges from it.
+  // cannot read the field `growth`. So setting `growth` makes those versions refuse a backup of shard 0, instead of
+  // restoring wrong ranges from it.
   const needsGrowth = c.isAuto || shardIds.some((shardId) => state.formerSlots.has(shardId));
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
@@ -107,8 +107,8 @@ function takeAncestors(state: MasterState, keyspace: string, shardIds: readonly 
 }
 
 /**
- * True if a command to create an existing keyspace can succeed without changing anything: it repeats the original
- * creation, or asks for the number of shards that is already the keyspace's target.
+ * True if a command to create an existing keyspace can succeed without changing anything. That is the case if the
+ * command repeats the original creation, or if it asks for the keyspace's current target number of shards.
  */
 function isAsWanted(
   state: MasterState,

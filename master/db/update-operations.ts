@@ -1,6 +1,7 @@
 /**
  * Applies the commands that open, advance and finish operations. Each command names the step (and the attempt) for
- * which it was planned, so a delayed command from a former leading master changes nothing (simulator invariant M2).
+ * which it was planned, so a delayed command from a former leading master changes nothing (simulator invariant M2, see
+ * docs/internals/testing.md).
  */
 
 import type { Command } from "./commands.js";
@@ -61,8 +62,8 @@ function expecting(step: OperationStep, at: { readonly lineage: number; readonly
 }
 
 /**
- * Returns a copy of the shard record that also records, for each new replica of the operation, the data set on which
- * that replica is first started. A data set that is already recorded for a replica is kept.
+ * Returns a copy of the shard record, with an entry in `dataSets` for each new replica of the operation. The entry
+ * names the data set on which that replica is first started. A data set that is already recorded for a replica is kept.
  */
 function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): ShardRecord {
   const dataSets = new Map(shard.dataSets);

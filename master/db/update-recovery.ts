@@ -1,7 +1,7 @@
 /**
  * Applies the commands that end a recovery of the masters (recovery-commands.ts).
  *
- * Invariants: a shard id that any host reports is never assigned to another shard. A name belongs to at most one
+ * Invariants: if any host reports a shard id, that id is never assigned to another shard. A name belongs to at most one
  * existing shard. The confirmed lineage never decreases.
  */
 
@@ -23,14 +23,14 @@ export function applyRecoveryCommand(state: MasterState, c: RecoveryCommand): Co
   return ok(c.lineage);
 }
 
-/** Records the reported shards, skipping known and invalid ones. The result's `id` is the number adopted. */
+/** Records the reported shards, skipping known and invalid ones. The result's `id` is the number of adopted shards. */
 function adoptShards(state: MasterState, { entries, highestShardId, atMs: createdAtMs }: AdoptShards): CommandResult {
   let adopted = 0;
   if (isReplicaId(highestShardId)) state.nextShardId = Math.max(state.nextShardId, highestShardId + 1);
   for (const { shardId, spec, membership } of entries) {
     const highest = highestReplicaId(membership);
-    // Shard ids are checked with `isReplicaId` too, because they have the same limit. Without it, one wrong report with
-    // a huge id could exhaust `nextShardId`.
+    // `isReplicaId` also checks shard ids, because both kinds of id have the same limit. Without this check, one wrong
+    // report with a huge id could exhaust `nextShardId`.
     if (!isReplicaId(shardId) || !isReplicaId(highest) || specProblem(spec) !== undefined) continue;
     if (state.shards.get(shardId) !== undefined) continue;
     state.nextShardId = Math.max(state.nextShardId, shardId + 1);

@@ -50,8 +50,9 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
   const record = { name, spec, ranges, createdAtMs: atMs, isCopy: true } as const;
-  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. They cannot
-  // read `growth`, so setting it makes them refuse a backup of shard 0 instead of restoring wrong ranges.
+  // Earlier versions of Drumline assume slot ranges of equal size, which may be wrong for this keyspace. Those versions
+  // cannot read the field `growth`. So setting `growth` makes those versions refuse a backup of shard 0, instead of
+  // restoring wrong ranges from it.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthSettingsOf(record) });
   return ok(shardIds[0]);
@@ -92,8 +93,8 @@ function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandR
   }
   const restoring = shards.filter(isRestoring);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
-  // Store a new record with the same content, because the registry that the masters publish detects changes by
-  // comparing object identity.
+  // Store a new record with the same content, because the masters' published registry detects changes by comparing
+  // object identity.
   if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
   return ok(restoring.length);
 }
@@ -108,7 +109,7 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   const { isCopy: _, ...ordinary } = record;
   // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name must become the
   // default, even if another keyspace was the only one for a while. So skip `rememberOnlyKeyspace` in that case,
-  // because it would make that other keyspace the default.
+  // because that call would make the other keyspace the default.
   if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });

@@ -1,11 +1,11 @@
 /**
  * Applies the commands that quarantine diverged replicas and release them (scrub-commands.ts).
  *
- * Invariants, whichever master proposed the command: only a strict minority of a shard's voters is in quarantine, and
- * the remaining members can form a quorum. A shard is quarantined at most once a day, and at most `PER_DAY_MAX` shards
- * are quarantined per day. The daily limit guards against false alarms: if the replicas of many shards differ at the
- * same time, their states are probably equal and the app computes different hashes on different hosts, for example
- * during an upgrade.
+ * These invariants hold no matter which master proposed the command: only a strict minority of a shard's voters is in
+ * quarantine, and the remaining members can form a quorum. A shard is quarantined at most once a day, and at most
+ * `PER_DAY_MAX` shards are quarantined per day. The daily limit guards against false alarms: if the replicas of many
+ * shards differ at the same time, their states are probably equal. The likely cause is that the app computes different
+ * hashes on different hosts, for example during an upgrade.
  */
 import { quorumSize, roleOf } from "../../shared/types/membership.js";
 import { type CommandResult, ok, refused } from "./result.js";

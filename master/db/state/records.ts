@@ -1,6 +1,7 @@
 /**
- * Encoding of the records in types.ts, for commands and snapshots. Readers have limits and throw only MalformedError.
- * Writers sort everything that has no defined order, so that equal states have equal bytes.
+ * Encoding of the records in types.ts, for commands and snapshots. The `read…` functions enforce limits and throw only
+ * MalformedError. The `write…` functions sort everything that has no defined order, so that equal states have equal
+ * bytes.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
@@ -138,7 +139,7 @@ function readSettings(r: ByteReader): ReplicaSettings {
   return { electionTicks: r.u64(), heartbeatTicks: r.u64(), snapshotEntries: r.u64(), compactionOverhead: r.u64() };
 }
 
-/** The lowest version that can represent the spec. */
+/** Returns the lowest encoding version that can represent the spec. */
 export function specVersion(s: ShardSpec): RecordVersion {
   return s.witnesses === 0 && s.placement.length === 0 ? 1 : 2;
 }
@@ -152,8 +153,8 @@ export function writeSpec(w: ByteWriter, s: ShardSpec, version: RecordVersion): 
 }
 
 /**
- * Reads a shard spec. The result is built as a single object literal, because spreading one object into a larger one
- * would give each result its own V8 hidden class, which takes 300 bytes.
+ * Reads a shard spec. The result is built as a single object literal. Spreading one object into a larger object would
+ * give each result its own V8 hidden class, and each such class takes 300 bytes.
  */
 export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
   return {

@@ -1,12 +1,12 @@
 /**
- * The commands that restore a backup into a new keyspace or shard, which the code calls a "copy". `createCopy` assigns
- * the ids and one host for each new shard. The restore sends the backup's data to these hosts, and normal repair adds
- * the other members. `finishCopy` then makes the keyspace visible to clients, and `promoteCopy` turns it into an
- * ordinary keyspace.
+ * The commands that restore a backup into a new keyspace or shard. The code calls that keyspace or shard a "copy".
+ * `createCopy` assigns the ids and one host for each new shard. The restore sends the backup's data to these hosts, and
+ * normal repair adds the other members. `finishCopy` then makes the keyspace visible to clients, and `promoteCopy`
+ * turns it into an ordinary keyspace.
  *
- * Invariants: a shard of a copy has no `create` operation, so it never starts empty. Its only initial member is written
- * once. Until `finishCopy`, its `clientKey` names the backup and the part that is restored (`source`), so that a
- * repeated restore finds the shards that it has already created.
+ * Invariants: a shard of a copy has no `create` operation, so it never starts empty. The shard has only one initial
+ * member, which is written once. Until `finishCopy`, the shard's `clientKey` contains `source`, which names the backup
+ * and the part that is restored. This lets a repeated restore find the shards that were already created.
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -27,7 +27,9 @@ import type { ReplicaLocation, ShardRecord, ShardSpec } from "./types.js";
 export type RestoredKeyspaceCommand =
   | {
       readonly kind: "createCopy";
-      /** `spec.name` is the name of the new keyspace, or of the only shard if `isKeyspace` is false. */
+      /**
+       * `spec.name` is the name of the new keyspace. If `isKeyspace` is false, it is the name of the single new shard.
+       */
       readonly spec: ShardSpec;
       /** The first replica of each shard, in the order of the slots. `replicaId` is ignored. */
       readonly places: readonly ReplicaLocation[];
@@ -35,8 +37,8 @@ export type RestoredKeyspaceCommand =
       /** Identifies the backup, and which part of the backup is restored. */
       readonly source: string;
       /**
-       * The first slot of each shard, in the order of `places`. By default all slot ranges have the same size. Needs
-       * version 2 of the command, and feature level 4.
+       * The first slot of each shard, in the order of `places`. By default all slot ranges have the same size. This
+       * field needs version 2 of the command, and feature level 4.
        */
       readonly firstSlots?: readonly number[];
       readonly atMs: number;

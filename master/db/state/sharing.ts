@@ -1,7 +1,7 @@
 /**
  * Interns the parts of shard records, so that equal parts are stored as one object. 300,000 shards refer to only a few
- * thousand hosts and data sets, and to a few kinds of settings. But each decoded record has its own copies of them,
- * which would take most of a master's memory. Interning changes no value.
+ * thousand hosts and data sets, and to a few kinds of settings. But each decoded record has its own copies of these
+ * values. Without interning, the copies would take most of a master's memory. Interning changes no value.
  */
 import type { ReplicaSettings } from "../../../shared/types/control.js";
 import { type Membership, NO_MEMBERS } from "../../../shared/types/membership.js";
@@ -23,8 +23,8 @@ export class ShardRecordInterner {
   readonly #settings = new Map<string, ReplicaSettings>();
 
   /**
-   * Returns an equal record whose parts are interned. Parts that are identical to those of `before`, the record that it
-   * replaces, are interned already.
+   * Returns an equal record whose parts are interned. `before` is the record that `record` replaces. Parts that are
+   * identical in both records are interned already.
    */
   shard(record: ShardRecord, before: ShardRecord | undefined): ShardRecord {
     const { spec, confirmed, dataSets, bootstrap } = record;

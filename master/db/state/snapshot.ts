@@ -2,12 +2,12 @@
  * Encodes and decodes the snapshot of shard 0. A snapshot has a header, records of the form
  * `u8 section, u32 length, body`, and a final record that holds the number of records. It is written in chunks of at
  * most 64 KiB. The encoder reads an immutable view, so commands can be applied meanwhile. The decoder accepts chunks of
- * any size. Equal states have equal bytes, which the state hash relies on. The engine protects the bytes with block
- * CRCs.
+ * any size. The state hash relies on equal states being encoded as equal bytes. The engine protects the bytes with
+ * block CRCs.
  *
  * In every snapshot version, the first record (the head) begins with the revision, the deployment id and the feature
- * level. So a master that cannot read a newer snapshot can still tell from the feature level which Drumline version is
- * needed. For this to work, a new snapshot version requires a new feature level.
+ * level. So even if a snapshot is too new for a master to read, the feature level tells that master which Drumline
+ * version is needed. For this to work, a new snapshot version requires a new feature level.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32 } from "../../../shared/codec/mix.js";
@@ -66,7 +66,7 @@ const SECTION = {
   formerSlots: 19,
 } as const;
 
-/** Encodes the state as snapshot chunks. Their memory is not reused, so the caller may keep them. */
+/** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
 export function* encodeSnapshot(view: MasterView): Generator<Uint8Array, void, undefined> {
   const out = new ByteWriter(CHUNK_BYTES_MAX + 4096);
   const record = new ByteWriter(4096);
@@ -107,7 +107,8 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   const copies = [...view.keyspaces.values()].filter(({ isCopy }) => isCopy === true);
   yield [SECTION.copy, each(copies, (w, { name }) => void w.text(name))];
   yield [SECTION.spentKey, each(view.spentKeys.entries(), (w, [shardId, key]) => void w.u64(shardId).text(key))];
-  // Written only when set, because masters below feature level 2 refuse these sections.
+  // The following sections are written only when their values are set, because masters below feature level 2 refuse
+  // these sections.
   if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
   const { masterReplacement } = view;
@@ -128,7 +129,7 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   ];
 }
 
-/** Yields the full chunks in the buffer and removes them. The remainder is yielded too if `all` is set. */
+/** Yields the full-size chunks in `out`, and removes them from it. The remainder is yielded too if `all` is set. */
 function* cut(out: ByteWriter, all: boolean): Generator<Uint8Array> {
   const bytes = out.finish();
   let at = 0;

@@ -1,7 +1,7 @@
 /**
- * The two outcomes of a split that is being prepared: it is published (the children take over the parent's slots) or
- * aborted. Both outcomes create shard records for the children. This file also cleans up the split records of deleted
- * shards.
+ * A split that is being prepared has two possible outcomes: it is published (the children take over the parent's
+ * slots), or it is aborted. Both outcomes create shard records for the children. This file also cleans up the split
+ * records of deleted shards.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { growthSettingsOf } from "./keyspaces.js";
@@ -42,7 +42,7 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
   for (const [at, child] of split.children.entries()) {
     const name = `${keyspace.name}-${used + at + 1}`;
     const spec = { ...parent.spec, name: state.names.has(name) ? "" : name };
-    // The child may have a record already, if the masters adopted it from host reports when they were recovered.
+    // The child may have a record already, if it was adopted from host reports during a recovery of the masters.
     const known = state.shards.get(child.shardId);
     state.putShard(known ? { ...known, spec, specRevision: state.revision } : recordOf(state, child, spec, atMs));
   }
@@ -53,9 +53,9 @@ export function publishSplit(state: MasterState, split: SplitRecord, atMs: numbe
 }
 
 /**
- * Updates the split record of a shard that is being deleted. If the shard was retired, which means that a split gave
- * its slots to its children, the record is kept: it tells which backups are older than the children. Otherwise the
- * record is removed.
+ * Updates the split record of a shard that is being deleted. The record is kept if the shard was retired (a split gave
+ * its slots to its children), because the record tells which backups are older than the children. If the shard was not
+ * retired, the record is removed.
  */
 export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId): void {
   const split = findRetiringSplit(state, shardId);
@@ -64,8 +64,8 @@ export function updateSplitOfDeletedShard(state: MasterState, shardId: ShardId):
 }
 
 /**
- * Removes the split records of deleted shards that have no descendant left. A child's split always has a higher id than
- * its parent's, so visiting the newest splits first handles children before their parents.
+ * Removes the split records of deleted shards that have no descendant left. The split of a child always has a higher id
+ * than the split of its parent, so visiting the newest splits first handles children before their parents.
  */
 export function pruneSplits(state: MasterState): void {
   const isKept = (shardId: ShardId): boolean => state.shards.get(shardId)?.tombstone === false;

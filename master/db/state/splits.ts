@@ -7,7 +7,8 @@
  *       └ its operation ends → aborted ─── endSplit → undone
  *
  * Invariants: the children have no shard records and no slots before the publication, and the parent has no slots
- * after it. A published split is never aborted. A keyspace has at most one split that is not done or undone.
+ * after it. A published split is never aborted. A keyspace has at most one open split, that is, a split whose stage is
+ * neither "done" nor "undone".
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { readMembership, writeMembership } from "../../../shared/raft/membership-codec.js";
@@ -22,8 +23,9 @@ import type { ReplicaLocation, ShardRecord } from "./types.js";
 const STAGES = ["preparing", "published", "done", "aborted", "undone"] as const;
 
 /**
- * How far the split of a shard has got. "published": the two children have taken over the parent's slots. "done"
- * follows "published", and "undone" follows "aborted", once the shards have carried that out.
+ * How far the split of a shard has got. "published" means that the two children have taken over the parent's slots.
+ * "done" follows once the shards have carried out the publication. "undone" follows "aborted" once the shards have
+ * carried out the abort.
  */
 export type SplitStage = (typeof STAGES)[number];
 
@@ -38,7 +40,9 @@ export interface SplitRecord {
   readonly stage: SplitStage;
   /** The two new shards, in the order of their slots. */
   readonly children: readonly SplitChild[];
-  /** The split is aborted if it is not published (the children take over the parent's slots) within this time. */
+  /**
+   * The split is aborted unless it is published within this time. Publishing gives the parent's slots to the children.
+   */
   readonly pauseMaxMs: number;
   readonly begunAtMs: number;
   /** Time of the last change of `stage`. */
@@ -61,15 +65,18 @@ export interface SplitChild extends SlotBounds {
 
 /** How a keyspace grows. */
 export interface KeyspaceGrowth {
-  /** The number of shards at creation. A repeated request to create the keyspace is compared with it. */
+  /**
+   * The keyspace's initial number of shards. A repeated request to create the keyspace is compared with this number.
+   */
   readonly createdShards: number;
   readonly wasCreatedAuto: boolean;
   /** The masters split shards until the keyspace has this many. With 0, shards are split only on an admin request. */
   readonly wanted: number | "auto";
-  /** True if the operator has accepted that the splits needed to reach `wanted` may pause shards for a long time. */
+  /** True if the operator has accepted that shards may pause for a long time while they are split to reach `wanted`. */
   readonly allowsPause: boolean;
-  /** Number of splits that were aborted since the last published split, and the time of the last abort. */
+  /** Number of splits that were aborted since the last published split. */
   readonly failures: number;
+  /** The time at which the last of those splits was aborted. */
   readonly failedAtMs: number;
 }
 
@@ -81,8 +88,8 @@ export type SplitCommand =
       /** The first slot of the second child. */
       readonly atSlot: number;
       /**
-       * `lineage` and `cci` (the config change index) identify the membership for which the split was planned. It is the
-       * shard's confirmed membership, the one that shard 0 has recorded.
+       * `lineage` and `cci` (the config change index) identify the membership for which the split was planned. That
+       * membership is the shard's confirmed membership, as recorded in shard 0.
        */
       readonly lineage: number;
       readonly cci: Index;
@@ -98,13 +105,13 @@ export type SplitCommand =
   /** Gives the slots to the children. */
   | { readonly kind: "publishSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
-   * Records that the shards have carried out `publishSplit` or the abort. So none of them is still frozen, that is,
-   * paused for the split.
+   * Records that the shards have carried out `publishSplit` or the abort. This means that no shard is still frozen
+   * (paused for the split).
    */
   | { readonly kind: "endSplit"; readonly shardId: ShardId; readonly splitId: number; readonly atMs: number }
   /**
-   * Records a split that a retired shard reports, but that shard 0 does not know, for example because it was restored
-   * from an older backup. Until this command is applied, the children are treated as ordinary shards.
+   * Records a split that is reported by a retired shard but is unknown to shard 0. This happens, for example, if shard
+   * 0 was restored from an older backup. Until this command is applied, the children are treated as ordinary shards.
    */
   | {
       readonly kind: "adoptSplit";
@@ -124,7 +131,7 @@ export type SplitCommand =
 
 type Splits = { readonly splits: ReadonlyTable<ShardId, SplitRecord> };
 
-/** True until the split is done or undone. While it is open, its shards may be frozen and serve no requests. */
+/** True until the stage is "done" or "undone". The shards of an open split may be frozen and serve no requests. */
 export function isSplitOpen({ stage }: SplitRecord): boolean {
   return stage !== "done" && stage !== "undone";
 }
@@ -135,8 +142,8 @@ export function openSplits({ splits }: Splits): SplitRecord[] {
 }
 
 /**
- * Returns the split in which the shard gave its slots to its children, which "retired" the shard. Undefined if the
- * shard is not retired.
+ * Returns the split that "retired" the shard, that is, the split that gave the shard's slots to its children. Undefined
+ * if the shard is not retired.
  */
 export function findRetiringSplit({ splits }: Splits, shardId: ShardId): SplitRecord | undefined {
   const split = splits.get(shardId);
@@ -144,8 +151,8 @@ export function findRetiringSplit({ splits }: Splits, shardId: ShardId): SplitRe
 }
 
 /**
- * The retired shards of a keyspace that are not deleted, in the order of their ids. A shard is retired once a split has
- * given its slots to its children.
+ * Returns a keyspace's retired shards in the order of their ids, leaving out deleted shards. A shard is retired once a
+ * split has given its slots to its children.
  */
 export function retiredShardsOf(
   db: Splits & { readonly shards: ReadonlyTable<ShardId, ShardRecord> },

@@ -1,10 +1,10 @@
 /**
  * The state of shard 0 and its read-only view. Only the code that applies commands or restores a snapshot may change
- * it.
+ * the state.
  *
  * Invariants: records are replaced, never modified. Everything outside of the tables is a plain value. The indexes
- * (clientKeys, names, placedCounts, tombstones) are derived from the records. A restore rebuilds them, so snapshots do
- * not contain them.
+ * (clientKeys, names, placedCounts, tombstones) are derived from the records. Restoring a snapshot rebuilds the
+ * indexes, so snapshots do not contain them.
  */
 import { LIMITS } from "../../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
@@ -27,11 +27,11 @@ import {
   type ShardRecord,
 } from "./types.js";
 
-/** An immutable state, for reads, the planner and snapshots. */
+/** An immutable view of the state of shard 0. Read requests, the planner and snapshots use it. */
 export interface MasterView {
   /** Number of applied commands. */
   readonly revision: number;
-  /** 0: the deployment is not initialised. */
+  /** 0 if the deployment is not initialised. */
   readonly deploymentId: number;
   readonly featureLevel: number;
   /**
@@ -62,27 +62,27 @@ export interface MasterView {
   /** The last split of each shard, keyed by the id of the shard that was split. */
   readonly splits: ReadonlyTable<ShardId, SplitRecord>;
   /**
-   * The former slot ranges of shards whose keyspace was deleted, if its ranges had unequal sizes. A new keyspace that
-   * is created from these shards gets the same ranges.
+   * The former slot ranges of shards whose keyspace was deleted. They are recorded only if that keyspace had ranges of
+   * unequal sizes. A new keyspace that is created from these shards gets the same ranges.
    */
   readonly formerSlots: ReadonlyTable<ShardId, SlotBounds>;
   /**
-   * The name of the keyspace that was the only one when a second keyspace was last added; "" if there is no such
-   * keyspace. It may have been deleted since. While an ordinary keyspace has this name, that keyspace is the default
-   * (default-keyspace.ts).
+   * Each time that a second keyspace is added, this field is set to the name of the keyspace that was the only one
+   * until then; "" if there is no such keyspace. The named keyspace may have been deleted since. While an ordinary
+   * keyspace has this name, that keyspace is the default (default-keyspace.ts).
    */
   readonly lastOnlyKeyspace: string;
   /** Open operations. */
   readonly operations: ReadonlyTable<number, Operation>;
   readonly quarantines: ReadonlyTable<ShardId, Quarantine>;
-  /** Finished operations, oldest first. The number is limited. */
+  /** Finished operations, oldest first. The length of this list is limited. */
   readonly history: readonly Operation[];
   /** The event log, newest last. Its length is limited. */
   readonly events: readonly EventRecord[];
   readonly clientKeys: ReadonlyTable<string, ShardId>;
   /**
    * The client keys (idempotency keys of create requests) of removed shards. Only the newest `LIMITS.spentKeysMax` are
-   * kept. They are in `clientKeys`, too.
+   * kept. These keys are also in `clientKeys`.
    */
   readonly spentKeys: ReadonlyTable<ShardId, string>;
   readonly names: ReadonlyTable<string, ShardId>;
@@ -145,7 +145,7 @@ export class MasterState {
 
   /**
    * Stores a shard record and its open operation, and updates the indexes. If `operation` is omitted, the stored
-   * operation is kept if the record still refers to it, and is deleted otherwise.
+   * operation is deleted, unless the new record still refers to it.
    */
   putShard(given: ShardRecord, operation?: Operation): void {
     const before = this.#shards.get(given.shardId);
@@ -171,8 +171,8 @@ export class MasterState {
   }
 
   /**
-   * Keeps the client key (the idempotency key of the create request) of a removed shard reserved. With more than
-   * `LIMITS.spentKeysMax` such keys, the keys of the lowest shard ids are evicted and can be used again.
+   * Reserves a removed shard's client key (the idempotency key of the create request). If more than
+   * `LIMITS.spentKeysMax` keys are reserved, the keys of the lowest shard ids are evicted and can be used again.
    */
   spendKey(shardId: ShardId, clientKey: string): void {
     this.#spentKeys.set(shardId, clientKey);

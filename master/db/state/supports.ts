@@ -1,9 +1,9 @@
 /**
- * Decides which newer commands and rules may be used in shard 0. A master that does not know a command would refuse an
- * entry that the other masters apply, and its state would differ permanently.
+ * Decides which newer commands and rules may be used in shard 0. If a master did not know a command, it would refuse
+ * that log entry while the other masters apply it. That master's state would then differ permanently.
  *
  * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose then refuses the
- * command below that feature level. Code that has a fallback, or wants to explain the refusal, calls `supports` first.
+ * command below that feature level. Call `supports` first if your code has a fallback, or needs to explain the refusal.
  */
 import { OpError } from "../../../shared/errors.js";
 import { FEATURES, type Feature, FIRST_LEVEL_REQUIRING_HOSTS, versionOfLevel } from "../../../shared/types/features.js";

@@ -1,10 +1,10 @@
 /**
- * A map with cheap immutable views. Entries are in buckets that a view shares; the first write to a shared bucket
- * copies only this bucket. So the planner and snapshots can read a fixed state while commands are applied, without
- * copying 300,000 shards.
+ * A map with cheap immutable views. Entries are stored in buckets, and a view shares these buckets with the map. The
+ * first write to a shared bucket copies only that bucket. So the planner and snapshots can read a fixed state while
+ * commands are applied, without copying 300,000 shards.
  *
  * Invariants: a view never changes. The iteration order depends only on the keys (bucket, then key) and not on the
- * order of insertion, so that a restored replica and one that replayed the log iterate in the same order.
+ * order of insertion, so that a replica iterates in the same order whether it was restored or has replayed the log.
  */
 
 /** The read-only part of a Table. */
@@ -20,7 +20,8 @@ export interface ReadonlyTable<K extends string | number, V> {
 const BUCKETS = 1024;
 
 /**
- * Hashes a key to its bucket, with FNV-1a for strings. This determines the iteration order, so it must never change.
+ * Hashes a key to its bucket, with FNV-1a for strings. The hash determines the iteration order, so the hash function
+ * must never change.
  */
 function bucketOf(key: string | number): number {
   if (typeof key === "number") return key % BUCKETS;
@@ -102,8 +103,8 @@ export function changedKeys<K extends string | number, V>(
 export class Table<K extends string | number, V> implements ReadonlyTable<K, V> {
   #buckets: (Map<K, V> | undefined)[] = [];
   /**
-   * Buckets that were created or copied since the last view. Only these may be changed in place, because a view shares
-   * the others.
+   * Buckets that were created or copied since the last view. Only these buckets may be changed in place, because all
+   * other buckets are shared with a view.
    */
   #owned = new Set<number>();
   #size = 0;

@@ -9,7 +9,7 @@ import type { ReplicaSettings } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 
-/** Properties that a host reports. They are committed when they change. */
+/** The properties that a host reports about itself. They are committed to shard 0 when they change. */
 export interface HostFacts {
   readonly hostId: HostId;
   readonly raftAddress: string;
@@ -22,7 +22,9 @@ export interface HostFacts {
   readonly dataSetId: DataSetId;
 }
 
-/** What shard 0 stores about a host: the properties that it reports, and what operators and masters have decided. */
+/**
+ * What shard 0 stores about a host: the properties that the host reports, and what operators and masters have decided.
+ */
 export interface HostRecord extends HostFacts {
   /** Earlier data sets of this host, newest last. A report from one of them is stale, and is refused. */
   readonly pastDataSets: readonly DataSetId[];
@@ -31,12 +33,13 @@ export interface HostRecord extends HostFacts {
   readonly maintenanceReason: string;
   /** All replicas must leave this host. */
   readonly draining: boolean;
-  /** Start of the draining (0 = not draining), and the number of replicas at that time. */
+  /** The time at which the draining started; 0 if the host is not draining. */
   readonly drainingAtMs: number;
+  /** The host's number of replicas when the draining started. */
   readonly drainingFrom: number;
   /**
    * The time at which the host was declared lost, by an operator during a large outage or by the masters after a long
-   * silence. 0 if it is not declared lost. It is reset when the host reports again.
+   * silence. 0 if it is not declared lost. The time is reset when the host reports again.
    */
   readonly acknowledgedAtMs: number;
   /** The host is removed forever. Its id cannot be used again. */
@@ -53,8 +56,8 @@ export interface ShardSpec {
   readonly voters: number;
   readonly nonVotings: number;
   /**
-   * The number of witnesses, which vote but hold no data. Manually added witnesses count towards it, but the masters
-   * never remove them.
+   * The number of witnesses, which vote but hold no data. Manually added witnesses count towards this number, but the
+   * masters never remove them.
    */
   readonly witnesses: number;
   /** Placement rules as text, see master/plan/placement/placement-rules.ts. */
@@ -71,7 +74,7 @@ export interface ReplicaLocation {
   readonly dataSetId: DataSetId;
 }
 
-/** The last failure of the shard's operations, for backoff and for explanations. */
+/** The most recent failure of an operation on the shard. It is used for backoff and in explanations. */
 export interface ShardFailure {
   readonly count: number;
   readonly operationId: number;
@@ -96,8 +99,8 @@ export interface ShardRecord {
    */
   readonly confirmed: Membership | undefined;
   /**
-   * The data set on which each replica was started, for the replicas that the masters have placed. If its host now has
-   * another data set, the replica has lost its data.
+   * The data set on which each replica was started, for the replicas that the masters have placed. If a replica's host
+   * now has a different data set, that replica has lost its data.
    */
   readonly dataSets: ReadonlyMap<ReplicaId, DataSetId>;
   /** The shard is deleted, and all its replicas must be removed. */
@@ -128,8 +131,8 @@ export interface Quarantine {
 }
 
 /**
- * Whether the scheduler is paused. While it is, the masters make no changes, except that they restart replicas in place
- * and continue open splits, recoveries and restores.
+ * Whether the scheduler is paused. While it is paused, the masters make no changes, except that they restart replicas
+ * in place and continue open splits, recoveries and restores.
  */
 export interface SchedulerPauseState {
   readonly paused: boolean;
@@ -184,7 +187,10 @@ export interface OperationStep {
   readonly kind: StepKind;
   /** All initial members for `create`; none for the steps of a split; otherwise exactly one replica. */
   readonly targets: readonly ReplicaLocation[];
-  /** The membership on which this step is based. Set at the start of each attempt. */
+  /**
+   * `expectedLineage` and `expectedCci` identify the membership on which this step is based. Both are set at the start
+   * of each attempt.
+   */
   readonly expectedLineage: number;
   readonly expectedCci: Index;
 }
@@ -200,7 +206,7 @@ export interface Operation {
   readonly step: number;
   /** Attempt of the current step, starting at 1. It is part of every request id. */
   readonly attempt: number;
-  /** Number of attempts of all steps. */
+  /** The total number of attempts, summed over all steps. */
   readonly attempts: number;
   readonly state: OperationState;
   /** Why the operation ended, or what it waits for. */
@@ -232,13 +238,13 @@ export interface EventRecord {
 
 /** Limits on concurrent repairs, and on concurrent requests from the masters to hosts. */
 export interface MasterLimits {
-  /** Open repair operations in the deployment. */
+  /** Maximum number of open repair operations in the deployment. */
   readonly repairsMax: number;
-  /** Open operations that add a replica to the same host. */
+  /** Maximum number of open operations that add a replica to the same host. */
   readonly repairsPerHostMax: number;
-  /** Concurrent restart requests per host. */
+  /** Maximum number of concurrent restart requests per host. */
   readonly restartsPerHostMax: number;
-  /** Concurrent requests per host. */
+  /** Maximum number of concurrent requests per host. */
   readonly requestsPerHostMax: number;
 }
 
@@ -249,5 +255,5 @@ export const DEFAULT_LIMITS: MasterLimits = {
   requestsPerHostMax: 256,
 };
 
-/** The fields of a spec for which the masters supply defaults when the creator of a shard omits them. */
+/** The spec fields that have defaults. The masters supply the default if the creator of a shard omits the field. */
 export type ShardDefaults = Pick<ShardSpec, "voters" | "nonVotings" | "witnesses" | "placement">;
