@@ -51,7 +51,10 @@ const NOTHING = new Uint8Array(0);
 /** Before a shard with one voter gets its first witness, the witness's host must answer a probe within this time. */
 const PROBE_MS = 5_000;
 
-/** The member that a membership change adds, promotes or removes, and the membership on which the change is based. */
+/**
+ * The arguments of a membership change. They name the member to add, promote or remove, and the membership on which the
+ * change is based.
+ */
 export interface MembershipChangeArgs {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -204,7 +207,10 @@ export class Calls {
     return request;
   }
 
-  /** Queries the state machine after a completed read index. Throws DL_ERR_INVALID_OPERATION without one. */
+  /**
+   * Queries the state machine after a completed read index. Throws DL_ERR_INVALID_OPERATION unless `state` is such a
+   * completed request.
+   */
   readLocal(state: RequestState, query: unknown): unknown {
     if (state.kind !== "readIndex" || state.outcome?.code !== "completed") {
       throw new OpError("DL_ERR_INVALID_OPERATION", "readLocalNode needs a completed readIndex");
@@ -214,8 +220,8 @@ export class Calls {
 
   /**
    * Loads the data that a query needs, so that the query does not block the event loop on the disk. Returns undefined
-   * if nothing has to be loaded. Await it before requesting the read index, not after. During the wait the replica may
-   * be restarted with an older state, and the query would then miss writes that the read index covers.
+   * if nothing has to be loaded. Await the promise before requesting the read index, not after. During the wait the
+   * replica may be restarted with an older state, and the query would then miss writes that the read index covers.
    */
   prefetch(shardId: ShardId, query: unknown): Promise<unknown> | undefined {
     return this.#find(shardId)?.rsm.prefetch?.(query);
@@ -277,7 +283,7 @@ export class Calls {
     return request;
   }
 
-  /** Compacts the log of a running replica, or of a stopped one that has data here. */
+  /** Compacts the log of a running replica, or of a stopped replica that has data on this host. */
   compaction(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): RequestState {
     const request = this.#request("compaction", shardId, options);
     if (request.settled) return request;
@@ -303,7 +309,7 @@ export class Calls {
     this.#engine.watch(request);
   }
 
-  /** Reads a range of the replica's log. This changes nothing, so a timeout has the outcome `rejected`. */
+  /** Reads a range of the replica's log. Reading changes nothing, so a timeout has the outcome `rejected`. */
   async queryLog(shardId: ShardId, range: LogRange, options?: CallOptions): Promise<LogQueryResult> {
     checkRange(range);
     const { request, replica } = this.#open("logQuery", shardId, options);
@@ -405,7 +411,7 @@ export class Calls {
     return request;
   }
 
-  /** Appends an empty entry, after everything that was proposed through this host before. */
+  /** Appends an empty entry, which follows all earlier proposals made through this host. */
   barrier(shardId: ShardId, options?: CallOptions): RequestState {
     const { request, replica } = this.#open("barrier", shardId, options);
     if (replica !== undefined) this.#refuse(request, replica.propose(request, EntryType.Noop, [new Uint8Array(0)]));
@@ -466,7 +472,7 @@ export class Calls {
   }
 }
 
-/** Waits for the request. Throws the OpError of every outcome but `completed`. */
+/** Waits for the request. Unless its outcome is `completed`, throws the outcome's OpError. */
 export async function completed(request: RequestState): Promise<{ readonly index: number }> {
   const outcome = await request.completed;
   if (outcome.code !== "completed") throw errorOf(outcome);
@@ -474,10 +480,10 @@ export async function completed(request: RequestState): Promise<{ readonly index
 }
 
 /**
- * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue. If
- * the caller has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be
- * started together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most
- * of the default timeout, the queue refuses new reads that it expects to wait too long.
+ * Returns the deadline and signal that apply while an in-process read waits in the replica's query queue. If the caller
+ * has set no timeout, an accepted query waits as long as it takes, so any finite number of reads may be started
+ * together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most of the
+ * default timeout, the queue refuses a new read if the expected wait is too long.
  */
 export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
   const { deadlineMs, timeoutMs } = request;
@@ -486,7 +492,7 @@ export function queryDeadlineOptions(request: RequestState, options: CallOptions
 
 /**
  * True if the query comes from the code that runs replicated objects. That code passes its queries as functions, and
- * times and queues them itself, so this file need not.
+ * does its own timing and queueing of them, so `Calls` need not do either.
  */
 function isOfObjects(replica: Replica, query: unknown): boolean {
   return typeof query === "function" && replica.holdsObjects;
@@ -495,9 +501,9 @@ function isOfObjects(replica: Replica, query: unknown): boolean {
 const commandSlab = new Slab();
 
 /**
- * Copies the command, because it waits in a queue until the engine next processes the replica, and the caller may reuse
- * its buffer before that. Commands from the network and from replicated objects are not copied, because the host
- * already owns their buffers.
+ * Copies the command, because the caller may reuse its buffer while the command is still queued. The command stays
+ * queued until the engine next processes the replica. Commands from the network and from replicated objects are not
+ * copied, because the host already owns their buffers.
  */
 function ownCommand(replica: Replica, request: RequestState, command: Uint8Array): Uint8Array {
   return request.isRemote || replica.holdsObjects ? command : commandSlab.copy(command);

@@ -1,6 +1,6 @@
 /**
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
- * values. A field that is not an option only gets a warning, because callers may pass an object that holds more.
+ * values. An unknown field only causes a warning, because callers may pass an object that holds more than the options.
  */
 
 import { invalidConfig, mismatch } from "../../shared/input/arguments.js";
@@ -130,7 +130,7 @@ function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOpti
   warn(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
 }
 
-/** Checks the TLS options for file names only. The content of the files is checked when they are opened. */
+/** Checks the TLS options. For files it checks only the names: their content is checked when they are opened. */
 function checkTls({ mutualTls, tokenFile }: { readonly [K in "mutualTls" | "tokenFile"]?: unknown }): void {
   if (tokenFile !== undefined && !isName(tokenFile)) bad("tokenFile", tokenFile, "a file");
   if (mutualTls === undefined) {

@@ -1,13 +1,13 @@
 /**
- * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/use-mark.ts). This class
- * checks such replicas while they run. It takes the place of a check before their start, so it runs even if the
- * periodic check (data-check.ts) is off.
+ * After a crash, an on-disk replica may start without a check of its data (see nodehost/lmdb/use-mark.ts).
+ * `PostCrashDataCheck` checks such replicas while they run. This check replaces a check before their start, so it runs
+ * even if the periodic check (data-check.ts) is off.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { Replica } from "../engine/index.js";
 import type { ReplicaDataVerifier } from "./data-reader.js";
 
-/** Pause after a check that could not run. */
+/** Delay before retrying a check that could not run. */
 const RETRY_MS = 60_000;
 
 /** Verifies, one at a time, the data of running on-disk replicas that were started unchecked after a crash. */
@@ -45,8 +45,9 @@ export class PostCrashDataCheck {
   }
 
   /**
-   * Picks the next replica to check. Leaders come first, for two reasons. Their data answers the calls. And an
-   * unchecked leader tries to hand over its leadership, which it need not do once it has passed the check.
+   * Picks the next replica to check. Leaders come first, for two reasons. First, calls are answered from the leader's
+   * data. Second, an unchecked leader tries to hand over its leadership, and passing the check makes that handover
+   * unnecessary.
    */
   #next(): Replica | undefined {
     const due = [...this.#due];

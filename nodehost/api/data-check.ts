@@ -1,9 +1,9 @@
 /**
  * The periodic data check. Once per interval, the host verifies the data of all its replicas (data-reader.ts), in the
  * order of their shard ids. One such pass is called a round. Damage is thus found while the other replicas are healthy,
- * and not only when the next repair transfers the data.
+ * instead of staying hidden until the next repair transfers the data.
  *
- * Invariant: a restart of the host loses neither the position in a round, nor the list of suspect replicas (those that
+ * Invariant: a restart of the host preserves both the position in a round and the list of suspect replicas (those that
  * were damaged or could not be read). The schedule therefore uses the wall clock. A wrong wall clock makes a round
  * early, or late by at most one interval.
  */
@@ -16,12 +16,14 @@ import type { Engine, Replica } from "../engine/index.js";
 import type { ReplicaDataVerifier } from "./data-reader.js";
 
 /**
- * The pass over all replicas waits this long after a start, so that the host can first start its replicas and catch up.
- * After reading a replica that remains suspect, the check waits as long before it reads that replica again.
+ * This delay has two uses:
+ * - After the host starts, the pass over all replicas waits this long, so that the host can first start its replicas
+ *   and catch up.
+ * - If a replica is still suspect after a check, its next check waits this long.
  */
 const SETTLE_MS = 10 * 60_000;
 const POLL_MS = 10_000;
-/** While a pass over all replicas is running, the minimum time between two writes of its position to disk. */
+/** A running pass over all replicas writes its position to disk at most once per this interval. */
 const STORE_MS = 5_000;
 
 /** The dependencies and the interval of a `PeriodicDataCheck`. */
@@ -62,7 +64,7 @@ export class PeriodicDataCheck {
 
   /**
    * Stops the periodic check, and waits for the check in progress. Close the `ReplicaDataVerifier` at the same time,
-   * because only that ends the check in progress early.
+   * because the check in progress ends early only if the verifier is closed.
    */
   async close(): Promise<void> {
     this.#stopped.abort();

@@ -1,6 +1,7 @@
 /**
- * Verifies the checksums of a replica's data: its newest snapshot and, for Drumline's own on-disk state machines, their
- * store. The background check (data-check.ts) and scrubs use it. It runs no code of the application.
+ * Verifies the checksums of a replica's newest snapshot. If the replica has one of Drumline's own on-disk state
+ * machines, that state machine's store is verified too. The background check (data-check.ts) and scrubs use this
+ * module. It runs no application code.
  *
  * Invariant: a host reads one replica at a time.
  */
@@ -15,7 +16,7 @@ import { isDamage, type SnapshotStore } from "../rsm/index.js";
 
 /** The result of checking a replica's stored data against its checksums. */
 export interface DataVerdict {
-  /** `unread`: the check could not run to its end, so the data may be intact. */
+  /** "unread" means that the check could not finish, so the data may be intact. */
   readonly kind: "reading" | "sound" | "damaged" | "unread";
   /** Describes the problem. Empty unless `kind` is "damaged" or "unread". */
   readonly problem: string;
@@ -67,7 +68,7 @@ export class ReplicaDataVerifier {
   /**
    * Returns the current verdict to a scrub, and starts the check at the first poll. A scrub first appends a log entry
    * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
-   * it is polled. So only a caller that is allowed to call `markState` can cause this disk load.
+   * the scrub polls. So only a caller that is allowed to call `markState` can cause this disk load.
    */
   poll(replica: Replica, index: Index): DataVerdict {
     const { rsm } = replica;

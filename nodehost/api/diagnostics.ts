@@ -1,7 +1,7 @@
 /**
  * Publishes every settled request and every event of all hosts in the process through node:diagnostics_channel, for
- * tracers and similar tools. Without subscribers it only checks a flag. Subscribers run synchronously inside the
- * engine's processing loop, so they must be fast.
+ * tracers and similar tools. Without subscribers, the only cost is checking a flag. Subscribers run synchronously
+ * inside the engine's processing loop, so they must be fast.
  */
 import { type Channel, channel } from "node:diagnostics_channel";
 import type { ErrorCode } from "../../shared/errors.js";

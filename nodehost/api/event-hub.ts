@@ -39,23 +39,26 @@ export interface HostListeners {
   replicaUnloaded?(event: ReplicaLifeEvent): void;
   /** The data of a replica was removed. */
   replicaDeleted?(event: ReplicaLifeEvent): void;
-  /** A replica has stopped working: it was fenced, removed or superseded. `fault` is the reason. Stop it next. */
+  /**
+   * A replica has stopped working: it was fenced, removed or superseded. `fault` is the reason. You should then stop
+   * the replica.
+   */
   replicaFaulted?(event: ReplicaFaultedEvent): void;
   /** A membership change was applied here. Its index is the new config change index. */
   membershipChanged?(event: MembershipChangedEvent): void;
-  /** A replica here has saved a snapshot, which is recorded in its log. */
+  /** A replica on this host has saved a snapshot. The snapshot is recorded in the replica's log. */
   snapshotCreated?(event: SnapshotEvent): void;
   /** A snapshot from the leader was received and stored. It is restored next. */
   snapshotReceived?(event: SnapshotEvent): void;
   /** A received snapshot was restored. The replica has the state of `index`. */
   snapshotRecovered?(event: SnapshotEvent): void;
-  /** Older snapshot files were removed; `index` is that of the newest one. */
+  /** Older snapshot files were removed; `index` is the index of the newest snapshot. */
   snapshotCompacted?(event: SnapshotEvent): void;
   /** Log entries up to `index` were removed, because a snapshot covers them. */
   logCompacted?(event: SnapshotEvent): void;
   /** `requestCompaction` has removed log entries up to `index`. */
   logDbCompacted?(event: SnapshotEvent): void;
-  /** Sending a snapshot to a member that lacks entries has started. */
+  /** This host has started to send a snapshot to a member that lacks entries. */
   snapshotSendStarted?(event: SnapshotSendEvent): void;
   /** The member has received the whole snapshot. */
   snapshotSendCompleted?(event: SnapshotSendEvent): void;
@@ -75,7 +78,7 @@ export interface HostListeners {
 export interface ObserveOptions {
   /** Event types. Default: all. */
   readonly types?: readonly HostEventType[];
-  /** Only events of replicas of this shard. Default: all events, also those without a replica. */
+  /** Selects only the events of this shard's replicas. Default: all events, including those that concern no replica. */
   readonly shardId?: ShardId;
   /**
    * Called for each event that matches the fields above. It runs synchronously during the host's Raft processing, so it
@@ -88,7 +91,7 @@ export interface ObserveOptions {
   readonly signal?: AbortSignal;
 }
 
-/** Counts of the events for the listeners since the host was opened, and the current number of observers. */
+/** Counts the listeners' events since the host was opened. `observers` is the current number of observers. */
 export interface EventStats {
   readonly delivered: number;
   readonly dropped: number;
@@ -196,8 +199,8 @@ interface Watcher {
 }
 
 /**
- * A listener that accepts any event. `#deliver` calls listeners through this type, which is safe because it selects the
- * listener by the event's `type`.
+ * A listener that accepts any event. `#deliver` calls listeners through this type. That is safe because `#deliver`
+ * selects the listener by the event's `type`.
  */
 interface AnyListener {
   call(event: HostEvent): void;

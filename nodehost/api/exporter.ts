@@ -11,7 +11,7 @@ import type { SnapshotStream } from "../rsm/types.js";
 import type { SnapshotExporter } from "./calls.js";
 import type { Parts } from "./parts.js";
 
-/** The state of a replica at one index, which stays in memory until it is exported or closed. */
+/** The state of a replica at one log index. The state stays in memory until it is exported or closed. */
 export interface PinnedState {
   readonly index: Index;
   /**
@@ -19,7 +19,7 @@ export interface PinnedState {
    * stopped or restored a snapshot since the state was pinned.
    */
   exportTo(exportPath: string): Promise<unknown>;
-  /** Like `exportTo`, but yields the export. */
+  /** Like `exportTo`, but yields the export in parts instead of writing it to a directory. */
   stream(): AsyncIterable<ExportPart>;
   close(): Promise<void>;
 }
@@ -33,7 +33,7 @@ export interface ExportPart {
   readonly data: Uint8Array;
 }
 
-/** A snapshot, and the wall clock when it was opened. */
+/** An open snapshot, and the wall-clock time at which it was opened. */
 interface Opened {
   readonly stream: SnapshotStream;
   readonly atMs: number;

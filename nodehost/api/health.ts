@@ -2,7 +2,7 @@
  * Renders the metrics of a host in the Prometheus text format, optionally with metrics per replica. Gauges are measured
  * only when the text is requested.
  *
- * Metrics that Dragonboat also has use its names, with another prefix.
+ * If Dragonboat has the same metric, we use Dragonboat's name for it, with a different prefix.
  */
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { MetricLabels } from "../../shared/env/env.js";
@@ -14,7 +14,10 @@ import type { Parts } from "./parts.js";
 /** Measures a host's gauges, and renders all its metrics in the Prometheus text format. */
 export class HostMetricsRenderer {
   readonly #parts: Parts;
-  /** The last value seen of each counter that another component keeps. The metric is increased by the difference. */
+  /**
+   * Other components keep some of the counters. This map holds the last value seen of each, so that its metric can be
+   * increased by the difference.
+   */
   readonly #counted = new Map<string, number>();
 
   constructor(parts: Parts) {

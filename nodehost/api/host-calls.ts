@@ -80,33 +80,40 @@ import { waitReady } from "./wait-ready.js";
 import { awaitWithinTimeout, cancellable } from "./waiting.js";
 
 /**
- * Before an export, a replica requests a read index, so that the export has all acknowledged writes. This is the
- * timeout of that request, and is longer than an election. Without a quorum the request times out, so a backup takes
- * this much longer for each such shard.
+ * Before an export, a replica requests a read index, so that the export has all acknowledged writes. This constant is
+ * the timeout of that request. It is longer than an election takes. Without a quorum the request times out, so a backup
+ * takes this much longer for each such shard.
  */
 const EXPORT_READ_MS = 3_000;
 
 /** The interface through which a host drives its replicated objects. @internal */
 export interface AttachedObjects extends ObjectCalls {
   readonly splits?: ObjectShardSplitter;
-  /** Like `call` for each call of the batch, but shared work is done once. Throws an OpError if no call has begun. */
+  /**
+   * Like `call` for each call of the batch, but shared work is done once. On a failure before any call has begun,
+   * throws an OpError.
+   */
   callAll(batch: CallBatch): void;
   /** Returns the keyspace statistics for the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];
   metrics?(): readonly MetricFamily[];
   /** Reloads the object definitions. Call it after the definitions of an app have been replaced in their map. */
   redefine?(): void;
-  /** Starts no more effects, and resolves when the running effects have ended. Undefined if no effect is running. */
+  /**
+   * Starts no more effects, and resolves when the running effects have ended. Returns undefined if no effect is
+   * running.
+   */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
   /**
-   * Call it before a replica stops. It aborts the effects that the replica is running, and reports that to the shard,
-   * so that they can be run again. Undefined if there is nothing to wait for.
+   * Aborts the effects that a replica is running, and reports the abort to the shard, so that the effects can be run
+   * again. Call it before the replica stops. Returns undefined if there is nothing to wait for.
    */
   requeueEffects?(shardId: ShardId, replicaId: ReplicaId | undefined, timeoutMs: number): Promise<void> | undefined;
   /**
-   * For a host that is closing. In some shards, this host may have the last replica with the old version of the
-   * objects' code, so that a newer version is waiting only for this host. This method withdraws the old version there,
-   * which lets the newer one take over. Undefined if there is no such shard, or too little time to withdraw.
+   * Call it when the host is closing. In some shards, this host may have the last replica with the old version of the
+   * objects' code. A newer version is then waiting only for this host. This method withdraws the old version in those
+   * shards, so that the newer version can take over. Returns undefined if there is no such shard, or too little time to
+   * withdraw.
    */
   withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
@@ -143,7 +150,7 @@ export abstract class HostCalls {
   /**
    * The time in milliseconds since 1970. All hosts with the same masters agree on it, whatever the clocks of their
    * machines show. Until the masters have sent their time, it is the clock of this machine. When a wrong clock is
-   * corrected, it may jump backwards by that clock's error.
+   * corrected, this time may jump backwards by that clock's error.
    */
   time(): number {
     return this.clock.now();
@@ -168,15 +175,18 @@ export abstract class HostCalls {
   // Replicas of this host.
 
   /**
-   * Starts a replica with an in-memory state machine. There are three forms: with all initial members and `join` false,
-   * the first start of a new shard; without members and `join` true, the first start of a member that was added later;
-   * without members and `join` false, a restart. Resolves when the latest snapshot is restored. A witness (`isWitness`)
-   * has no factory, and either joins or restarts.
+   * Starts a replica with an in-memory state machine. There are three forms:
+   * - For the first start of a new shard, pass all initial members and `join` false.
+   * - For the first start of a member that was added later, pass no members and `join` true.
+   * - For a restart, pass no members and `join` false.
+   *
+   * Resolves when the latest snapshot is restored. A witness (`isWitness`) has no factory, and either joins or
+   * restarts.
    *
    * Rejects with DL_ERR_SHARD_ALREADY_EXISTS, DL_ERR_SHARD_NOT_BOOTSTRAPPED, DL_ERR_BOOTSTRAP_MISMATCH,
-   * DL_ERR_REPLICA_REMOVED, DL_ERR_LOGDB_CORRUPT, or DL_ERR_INVALID_CONFIG if a witness has a factory or another
-   * replica has none. There is no time limit without `timeoutMs`. After a timeout or cancellation (outcome `rejected`)
-   * the replica does not run.
+   * DL_ERR_REPLICA_REMOVED, DL_ERR_LOGDB_CORRUPT, or DL_ERR_INVALID_CONFIG (a witness has a factory, or a replica that
+   * is not a witness has no factory). There is no time limit without `timeoutMs`. After a timeout or cancellation
+   * (outcome `rejected`) the replica does not run.
    */
   startReplica(
     initialMembers: ReadonlyMap<ReplicaId, Target>,
@@ -227,7 +237,7 @@ export abstract class HostCalls {
     return this.#start({ initialMembers, join, config, ...appStateMachineSpec(app, config) }, options);
   }
 
-  /** Restarts a replica from its data on disk. `apps` must contain its app, unless it is a witness. */
+  /** Restarts a replica from its data on disk. `apps` must contain its app, unless the replica is a witness. */
   async restartReplica(
     shardId: ShardId,
     replicaId: ReplicaId,
@@ -265,7 +275,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Like `removeData`, but first waits if the replica is stopping. Rejects with DL_ERR_SHARD_NOT_STOPPED while it runs.
+   * Like `removeData`, but first waits if the replica is stopping. Rejects with DL_ERR_SHARD_NOT_STOPPED while the
+   * replica runs.
    */
   syncRemoveData(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<void> {
     const { env } = this.parts;
@@ -278,8 +289,8 @@ export abstract class HostCalls {
   /**
    * Creates a replica from an exported snapshot (`exportPath` of `requestSnapshot`) while this host runs. This restores
    * a shard from a backup, or replaces its current state by that of a backup. First stop the shard on all its hosts.
-   * Then import on each host with the same `members`, whose replica ids the shard must never have used, and start the
-   * new replicas. Former members are refused from then on. Writes after the export are lost.
+   * Then import on each host with the same `members`, and start the new replicas. The replica ids in `members` must be
+   * ids that the shard has never used. Former members are refused from then on. Writes after the export are lost.
    *
    * Rejects with DL_ERR_SHARD_NOT_STOPPED, DL_ERR_SHARD_ALREADY_EXISTS (the shard has data here; see `replace`),
    * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_MISMATCH.
@@ -322,8 +333,8 @@ export abstract class HostCalls {
   /**
    * Removes log entries that the newest snapshot covers, except the last `compactionOverhead`. Every snapshot does this
    * automatically unless `disableAutoCompaction` is set. Also works for a stopped replica. Completes with the index of
-   * the last removed entry; their disk space is reused. Rejected with DL_ERR_REJECTED if there is nothing to remove,
-   * DL_ERR_SHARD_NOT_FOUND or DL_ERR_SYSTEM_BUSY.
+   * the last removed entry. The disk space of the removed entries is reused. Rejected with DL_ERR_REJECTED (nothing to
+   * remove), DL_ERR_SHARD_NOT_FOUND or DL_ERR_SYSTEM_BUSY.
    */
   requestCompaction(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): RequestState {
     return this.calls.compaction(shardId, replicaId, options);
@@ -334,8 +345,9 @@ export abstract class HostCalls {
   }
 
   /**
-   * Changes the configuration of a running replica until it stops. Applies all changes or none: throws
-   * DL_ERR_INVALID_CONFIG, which names the invalid value or the setting that cannot be changed.
+   * Changes the configuration of a running replica. The changes last until the replica stops. If a value is invalid or
+   * a setting cannot be changed, nothing is applied, and the method throws DL_ERR_INVALID_CONFIG, which names that
+   * value or setting.
    */
   reloadConfig(shardId: ShardId, changes: ReloadableConfig): void {
     this.#engine.reload(this.calls.running(shardId), changes);
@@ -347,8 +359,8 @@ export abstract class HostCalls {
 
   /**
    * Adds a voter, or promotes a non-voting member. A promotion fails with DL_ERR_NOT_CAUGHT_UP while the member does
-   * not respond or lags by more than `promotionMaxLagEntries`. A new voter that has not responded yet is not added
-   * directly if the new quorum would depend on it. Instead it joins as a non-voting member, and the leader promotes it
+   * not respond or lags by more than `promotionMaxLagEntries`. If the new quorum would depend on a new voter that has
+   * not responded yet, that voter is not added directly. It joins as a non-voting member, and the leader promotes it
    * when it has caught up (`strictReconfig`).
    */
   requestAddReplica(
@@ -464,14 +476,17 @@ export abstract class HostCalls {
   // Proposals.
 
   /**
-   * Returns the session for proposals without deduplication: one that is retried after an unknown outcome may apply
-   * twice.
+   * Returns the session for proposals without deduplication. A proposal that is retried after an unknown outcome may be
+   * applied twice.
    */
   getNoOPSession(shardId: ShardId): Session {
     return noOpSession(shardId);
   }
 
-  /** Creates a session that the shard does not know yet. `proposeSession` opens it; `syncGetSession` does both. */
+  /**
+   * Creates a session that the shard does not know yet. `proposeSession` opens it; `syncGetSession` both creates and
+   * opens a session.
+   */
   newSession(shardId: ShardId): Session {
     return Session.prepared(shardId, this.parts.env.random.hex(8));
   }
@@ -530,7 +545,7 @@ export abstract class HostCalls {
 
   /**
    * Requests a read index. After the request completes, `readLocalNode` sees all writes that were acknowledged before
-   * the call. With `maxAgeMs`, it may lack the writes of the last `maxAgeMs` milliseconds.
+   * the call. With `maxAgeMs`, `readLocalNode` may miss the writes of the last `maxAgeMs` milliseconds.
    */
   readIndex(shardId: ShardId, options?: ReadOptions): RequestState {
     return this.calls.read(shardId, options);
@@ -576,9 +591,9 @@ export abstract class HostCalls {
   }
 
   /**
-   * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
-   * read. Another value follows whenever the answer changes; a slow reader only gets the newest value. Works with every
-   * kind of state machine. Bytes, strings and numbers that did not change are not repeated.
+   * Queries the state machine now and whenever the state changes. Read the answers with `for await`. The first value is
+   * a linearizable read. Another value follows whenever the answer changes; a slow reader only gets the newest value.
+   * Works with every kind of state machine. Bytes, strings and numbers that did not change are not repeated.
    *
    * Ends with an error if the replica stops, or has not heard from a leader for an election timeout. Then watch again,
    * here or on another host, with `after`. Leave the loop with `break` or `signal`.
@@ -590,8 +605,8 @@ export abstract class HostCalls {
   /**
    * Reads the committed and durable entries [firstIndex, lastIndex) of the local log: as many as fit into `maxBytes` of
    * commands, but at least one. The result is `outOfRange` if the replica does not have all of them, because they are
-   * compacted or not committed yet; it names the available range. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_WITNESS,
-   * DL_ERR_SYSTEM_BUSY or DL_ERR_LOGDB_CORRUPT.
+   * compacted or not committed yet. That result names the available range. Rejects with DL_ERR_INVALID_ARGUMENT,
+   * DL_ERR_WITNESS, DL_ERR_SYSTEM_BUSY or DL_ERR_LOGDB_CORRUPT.
    */
   queryRaftLog(
     shardId: ShardId,
@@ -604,8 +619,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Returns a reader of the local replica's log: its range, terms and entries, and a stream of them. Throws
-   * DL_ERR_SHARD_NOT_FOUND or DL_ERR_REPLICA_FENCED.
+   * Returns a reader of the local replica's log. The reader provides the log's range, terms and entries, and a stream
+   * of the entries. Throws DL_ERR_SHARD_NOT_FOUND or DL_ERR_REPLICA_FENCED.
    */
   getLogReader(shardId: ShardId): LogReader {
     const { logDb, env } = this.parts;
@@ -655,8 +670,8 @@ export abstract class HostCalls {
 
   /**
    * Saves a snapshot with everything acknowledged before the call, and yields the export of that snapshot instead of
-   * writing it to a directory. A replica without a quorum may lack acknowledged writes. It still exports what it has,
-   * because that may be all that is left of its shard.
+   * writing it to a directory. A replica without a quorum may lack acknowledged writes. Such a replica still exports
+   * its data, because that data may be all that is left of its shard.
    * @internal
    */
   async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
@@ -701,7 +716,7 @@ export abstract class HostCalls {
 
   /**
    * Appends an entry at which every replica of the shard hashes its state. Resolves to the entry's index when it is
-   * applied here. Each state machine runs `getHash` once for it, between two updates.
+   * applied here. Each state machine runs `getHash` once for the entry, between two updates.
    */
   async markState(shardId: ShardId, options?: CallOptions): Promise<Index> {
     return (await completed(this.calls.mark(shardId, options))).index;
@@ -736,8 +751,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Returns the host's metrics in the Prometheus text format, with current gauges. With `shardMetrics` they include
-   * each replica, labeled `shardid` and `replicaid`.
+   * Returns the host's metrics in the Prometheus text format, with current gauges. With `shardMetrics`, the text
+   * includes metrics for each replica, labeled `shardid` and `replicaid`.
    */
   writeHealthMetrics(): string {
     for (const family of this.#objects?.metrics?.() ?? []) this.parts.env.metrics.family?.(family);
@@ -750,7 +765,7 @@ export abstract class HostCalls {
   }
 
   /**
-   * Subscribes to events of this host, for `for await`. Events before the call are not included. Throws
+   * Subscribes to events of this host. Read them with `for await`. Events before the call are not included. Throws
    * DL_ERR_INVALID_ARGUMENT.
    */
   observe(options?: ObserveOptions): EventObserver {
@@ -804,7 +819,7 @@ export abstract class HostCalls {
     return this.#objects;
   }
 
-  /** Sets the replicated objects to which the host's gRPC service passes calls of objects. @internal */
+  /** Attaches the host's replicated objects. The gRPC service passes object calls to them. @internal */
   attachObjects(objects: AttachedObjects): void {
     this.#objects = objects;
   }
@@ -846,8 +861,8 @@ export abstract class HostCalls {
   }
 
   /**
-   * Records the address of another host. The address with the highest incarnation wins. You need this if members are
-   * identified by host id and all their hosts change their addresses at the same time.
+   * Records the address of another host. The address with the highest incarnation wins. You need this method if members
+   * are identified by host id and all their hosts change their addresses at the same time.
    */
   learnAddress(hostId: HostId, raftAddress: string, incarnation: number): void {
     this.parts.addressBook.learn(hostId, raftAddress, incarnation);
