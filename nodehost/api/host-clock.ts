@@ -1,7 +1,7 @@
 /**
  * The time of a host in milliseconds since 1970. Masters tell all hosts the same time (master/detect), so hosts agree
- * even if the clocks of their machines do not. Without masters it is the clock of the machine at the start of the host,
- * advanced by its monotonic clock: later steps of the machine's clock do not matter.
+ * even if the clocks of their machines do not. Without masters, the host reads the machine's wall clock when it starts,
+ * and advances that time with the monotonic clock. Later jumps of the wall clock therefore have no effect.
  *
  * Invariant: in a deployment of several machines, no timeout makes a shard fall back to the clock of this machine.
  * While the masters provide no time, a shard derives it from the clocks of its voters' machines.
@@ -16,8 +16,8 @@ import type { PeerClocks } from "../peers/peer-clocks.js";
 import type { HelloClock } from "../transport/index.js";
 
 /**
- * Number of time samples from the masters that are kept. The one with the shortest round trip is the most exact, and is
- * used.
+ * How many samples of the masters' time the host keeps. It uses the sample with the shortest round trip, which is the
+ * most accurate.
  */
 const SAMPLES = 8;
 /** A warning is logged if the machine's clock differs from the agreed time by more than this. */
@@ -44,7 +44,7 @@ export interface ClockFallbackSources {
 
 /** The clock that one replica uses. */
 export interface ReplicaTime {
-  /** Milliseconds since 1970. Nothing irreversible may depend on it before `knowsTime`. */
+  /** Milliseconds since 1970. Nothing irreversible may depend on this time until `knowsTime` returns true. */
   time(): number;
   /** True if `time` can be relied on. Once it is true, it stays true. */
   knowsTime(): boolean;
@@ -59,8 +59,8 @@ export class HostClock {
   readonly #settlesMs: number;
   readonly #fallback: ClockFallbackSources | undefined;
   /**
-   * True if the shards may use this host's time as it is: the host has learned the time from the masters, or expects
-   * none from them. Until then, a shard may derive a time from its voters' clocks.
+   * True if the shards may use this host's time as it is: the host has learned the time from the masters, or does not
+   * expect them to send a time. Until then, a shard may derive a time from its voters' clocks.
    */
   #isTrusted: boolean;
 
@@ -84,7 +84,7 @@ export class HostClock {
     return this.#samples.length > 0 ? Math.max(0, this.now()) : 0;
   }
 
-  /** False in the first moments of a host, while the masters may still correct its time. */
+  /** False just after the host has started, while the masters may still correct its time. */
   get isSettled(): boolean {
     return this.#samples.length > 0 || this.#env.now() >= this.#settlesMs;
   }
@@ -101,8 +101,8 @@ export class HostClock {
 
   /**
    * Returns the clock of the shard's local replica. While the masters provide no time, that clock is derived by
-   * comparing the voters' clocks. Every call of an object reads it, so the result is cached: the comparison is repeated
-   * only after the membership or a peer's clock has changed.
+   * comparing the voters' clocks. Every object call reads the clock, so the result is cached: the comparison is
+   * repeated only after the membership or a peer's clock has changed.
    */
   ofReplica(shardId: ShardId): ReplicaTime {
     const fallback = this.#fallback;
@@ -131,7 +131,10 @@ export class HostClock {
     this.#isTrusted = true;
   }
 
-  /** Adds a sample: a master replied with `timeMs` to a request sent at `askedMs` of this host's monotonic clock. */
+  /**
+   * Adds a sample: a master answered a request with the time `timeMs`. `askedMs` is when the request was sent, on this
+   * host's monotonic clock.
+   */
   learn(timeMs: number, askedMs: number): void {
     const nowMs = this.#env.now();
     const roundTripMs = nowMs - askedMs;

@@ -15,20 +15,21 @@ export interface IMasterClient {
   /** Closes connections. Idempotent. */
   stop(): Promise<void>;
   /**
-   * Returns the deployment id of the masters at `url`, which never changes. Rejects with DL_ERR_UNREACHABLE or
+   * Returns the deployment id of the masters at `url`. The id never changes. Rejects with DL_ERR_UNREACHABLE or
    * DL_ERR_TIMEOUT.
    */
   getDeploymentId(url: string, options?: CallOptions): Promise<number>;
   /**
-   * Sends a report; called periodically. Requests in the masters' reply are queued for `handleMasterRequests`. If it
-   * rejects (DL_ERR_BUS_LOST, DL_ERR_TIMEOUT, DL_ERR_UNREACHABLE), only this report is lost.
+   * Sends a report; called periodically. Requests in the masters' reply are queued for `handleMasterRequests`. If the
+   * call rejects (DL_ERR_BUS_LOST, DL_ERR_TIMEOUT, DL_ERR_UNREACHABLE), only this report is lost.
    */
   sendNodeHostInfo(url: string, info: NodeHostInfo, options?: CallOptions): Promise<void>;
   /** Carries out the queued requests; called periodically. Never rejects because of a single request. */
   handleMasterRequests(options?: CallOptions): Promise<void>;
   /**
-   * Returns the page of the registry (the masters' list of where the shards run) with the shards after `afterShardId`.
-   * Optional: without it, the host only knows the shards that `learnRegistry` has reported, and so do its clients.
+   * Returns one page of the registry, which is the masters' list of where the shards run. The page has the shards after
+   * `afterShardId`. Without this optional method, the host and its clients know only the shards that `learnRegistry`
+   * has reported.
    */
   readRegistry?(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView>;
 }
@@ -37,9 +38,9 @@ export interface IMasterClient {
 export interface MasterClientHost {
   readonly hostId: string;
   /**
-   * Carries out one request. It first checks the request's `fence`: the request must be meant for this start of this
-   * host, must not have expired, and must not come from an outdated master. A request runs at most once per requestId,
-   * and the requests of a shard run in order. Never rejects.
+   * Carries out one request. It first checks the request's `fence`: the request must be meant for this host's current
+   * incarnation, must not have expired, and must not come from an outdated master. A request runs at most once per
+   * requestId, and the requests of a shard run in order. Never rejects.
    */
   execute(request: HostRequest): Promise<HostResult>;
   /**
@@ -52,13 +53,13 @@ export interface MasterClientHost {
   /** Passes a part of the registry to the host, for clients that ask the host for the locations of shards. */
   learnRegistry(view: RegistryView): void;
   /**
-   * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is when this host sent the request
-   * that the masters answered with that time, on the monotonic clock of this host (`env.now()`).
+   * Sets the time on which the hosts agree, in milliseconds since 1970. The masters sent that time in reply to a
+   * request. `askedMs` is when this host sent the request, on its monotonic clock (`env.now()`).
    */
   learnTime?(timeMs: number, askedMs: number): void;
   /**
-   * Tells the host after how many milliseconds without a report the masters replace its replicas. The host shortens its
-   * report interval if its own setting is too long for that.
+   * Tells the host that the masters replace its replicas after `downAfterMs` milliseconds without a report. The host
+   * shortens its report interval if the configured interval is too long for that limit.
    */
   learnDownAfter?(downAfterMs: number): void;
   /**
@@ -75,7 +76,7 @@ export interface MasterClientHost {
 }
 
 /**
- * Creates the master client of a host. With a new data directory and no configured `deploymentId`, it is called one
- * more time, before the host opens, for a client that only asks for the deployment id.
+ * Creates the master client of a host. If the data directory is new and no `deploymentId` is configured, the factory is
+ * called one extra time, before the host opens. That extra client only asks for the deployment id.
  */
 export type MasterClientFactory = (host: MasterClientHost) => IMasterClient;

@@ -1,6 +1,7 @@
 /**
- * Creates a replica with a new membership from an exported snapshot: in the directory of a stopped host (see
- * nodehost/tools/import.ts), or on a running host on which only the shard is stopped (`NodeHost.importReplica`).
+ * Creates a replica with a new membership from an exported snapshot. The import runs either in the directory of a
+ * stopped host (see nodehost/tools/import.ts), or on a running host on which only the shard is stopped
+ * (`NodeHost.importReplica`).
  *
  * Invariants: the new members have replica ids that the shard never used, because their logs start empty and an id must
  * never vote twice. All former ids are marked as removed and the lineage is raised, so that former replicas that return
@@ -35,17 +36,17 @@ export interface ImportedReplica {
   /** All voters of the new membership, with their host ids or addresses. The same on every host. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
   /**
-   * Minimum lineage of the new membership. Needed if the shard was recovered from a lost quorum after the export, by
-   * making a surviving replica the only voter. Use that replica's lineage + 1.
+   * Minimum lineage of the new membership. Needed if, after the export, a surviving replica was made the only voter to
+   * recover the shard from a lost quorum. Use that replica's lineage + 1.
    */
   readonly lineage?: number;
-  /** Removes the shard's data on this host first. Default false: the import fails if there is any. */
+  /** Removes the shard's data on this host first. Default false: the import fails if such data exists. */
   readonly replace?: boolean;
   /** Reports the result without changing anything. Default false. */
   readonly dryRun?: boolean;
 }
 
-/** Result: the changes made, or with `dryRun` the changes that would be made. */
+/** The changes that an import has made or, with `dryRun`, would make. */
 export interface ImportReport {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -58,7 +59,7 @@ export interface ImportReport {
   readonly exportedAtMs: number;
   readonly before: Membership;
   readonly after: Membership;
-  /** Replicas of the shard whose data on this host is removed. */
+  /** The shard's old replicas on this host. The import removes their data. */
   readonly replaced: readonly ReplicaId[];
   readonly done: boolean;
 }
@@ -180,8 +181,8 @@ function checkOwnTarget({ members, replicaId }: ImportedReplica, hostId: HostId)
 }
 
 /**
- * Stores the imported replica: first its snapshot file, complete and synced, and then its bootstrap record in the log.
- * Without that record, the import has not happened.
+ * Stores the imported replica: first it writes and syncs the whole snapshot file, and then it appends the bootstrap
+ * record to the log. The import takes effect only with that record.
  */
 async function land(place: ImportDestination, options: ImportedReplica, plan: ImportPlan): Promise<void> {
   const { shardId, kind, app, index, term, sizeBytes } = plan.description;

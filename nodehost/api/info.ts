@@ -16,15 +16,19 @@ export interface NodeHostState {
   readonly clusterInfo: readonly ClusterInfo[];
   readonly logInfo: readonly LogInfo[];
   readonly log: ReturnType<LogDb["metrics"]>;
-  /**
-   * Two positions, as sequence numbers, in the host's log, which all its replicas share. `recoveredSequence` is how far
-   * the log reached when the host started, and `durableSequence` is how far it is durable now.
-   */
+  /** The sequence number that the host's log had reached when the host started. All its replicas share that log. */
   readonly recoveredSequence: number;
+  /** The sequence number up to which the host's log is durable now. */
   readonly durableSequence: number;
-  /** Empty, or the error code and reason why no replica in this directory may run: it is outdated or used twice. */
+  /**
+   * If the data directory is outdated or used twice, no replica in it may run, and this field has the error code and
+   * the reason. Otherwise it is empty.
+   */
   readonly directoryFault: string;
-  /** True while the disk has no free space except its reserve. Each replica's `refusal` says if it refuses writes. */
+  /**
+   * True while the disk has no free space except its reserve. Each replica's `refusal` says whether that replica
+   * refuses writes.
+   */
   readonly diskFull: boolean;
   readonly transport: ReturnType<Transport["stats"]>;
 }
@@ -133,9 +137,8 @@ function logInfoList(logDb: LogDb): LogInfo[] {
 }
 
 /**
- * Returns the hosts that have sent nothing for at least `overMs`. It considers only the shards whose leader is on this
- * host, and the hosts of their members. A host that sends anything is not silent, even if one of its replicas does not
- * run.
+ * Returns the hosts that have sent nothing for at least `overMs`. It considers only hosts that have a member in a shard
+ * that this host leads. A host that sends anything is not silent, even if one of its replicas does not run.
  */
 export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { target: string; silentMs: number }[] {
   const silences = peersOfLeaders(engine).map(({ target, heardMs }) => ({
@@ -148,8 +151,8 @@ export function silentPeers(engine: Engine, nowMs: TimeMs, overMs: number): { ta
 /**
  * Returns the silent peers for a report to the masters. Besides the peers that have been silent for `overMs`, it
  * includes those that have been silent for an election timeout, so that the masters can add up short outages. If this
- * process has stalled since it last heard a peer, that timeout counts from the stall, because such a stall is no
- * evidence against the peer.
+ * process has stalled since it last heard from a peer, the election timeout counts from the end of the stall, because a
+ * local stall is no evidence against the peer.
  */
 export function silentPeersForReport(engine: Leaders, nowMs: TimeMs, overMs: number): SilentPeer[] {
   return peersOfLeaders(engine).flatMap(({ target, heardMs, timeoutMs }) => {

@@ -1,10 +1,10 @@
 /**
- * Calls an app's `whileLeader` while its replica leads. One call is a "run". The replica reports its changes, so a run
- * needs no polling, and does not keep its shard from quiescing.
+ * Calls an app's `whileLeader` while its replica leads. One call is a "run". The replica reports its leadership
+ * changes, so a run needs no polling, and does not keep its shard from quiescing.
  *
  * Invariants:
  * - A run begins only when the replica leads and has applied an entry of its own term, and thus all earlier entries.
- * - A replica has at most one run whose signal is not aborted.
+ * - Among the runs of a replica, at most one has a signal that is not aborted.
  * - A run's proposals are appended only in its term. The engine checks the term itself. The run's signal is not enough:
  *   it aborts a moment after the leadership has ended, and a proposal may be queued by then.
  * - Nothing waits for a run to end.
@@ -20,7 +20,7 @@ import type { ProposalOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
 import { NodeUser } from "./node-user.js";
 
-/** Delay before a run that has thrown is repeated. It doubles with each failure. */
+/** Delay before `whileLeader` is called again after it has thrown. The delay doubles with each failure. */
 const RETRY_MS = 500;
 const RETRY_MS_MAX = 30_000;
 /** If a call of `whileLeader` has lasted this long before it throws, the retry delay starts at `RETRY_MS` again. */
@@ -150,8 +150,8 @@ class Runner {
       if (!signal.aborted) return;
       throw new OpError("DL_ERR_NOT_LEADER", `this run of whileLeader, in term ${term} of shard ${shardId}, has ended`);
     };
-    // Rejects a call of a run that has ended, but yields to the event loop first. Otherwise a run that retries the call
-    // without a pause would block its host.
+    // Rejects a `propose` or `read` call after the run has ended, but yields to the event loop first. Otherwise a run
+    // that retries the call without a pause would block its host.
     const rejectEnded = async (): Promise<void> => {
       await pause(this.#parts.env.timers, 1);
       checkRunning();

@@ -5,7 +5,7 @@
  * the replica is started again.
  *
  * Once a replica has a reader, the size of its log in bytes no longer triggers snapshots, so that the reader may lag by
- * a known number of entries. But a reader does not keep entries from being compacted: if it falls behind, it gets
+ * a known number of entries. But a reader does not keep entries from being compacted: a reader that falls behind gets
  * DL_ERR_OUT_OF_RANGE.
  */
 
@@ -26,7 +26,7 @@ const FOLLOW_BYTES = 1024 * 1024;
 /** The durable Raft state of a replica, and its applied membership. */
 export interface LogState {
   readonly term: Term;
-  /** The replica that it voted for in this term; 0 if none. */
+  /** The replica that this replica voted for in `term`; 0 if none. */
   readonly vote: ReplicaId;
   readonly commitIndex: Index;
   readonly membership: Membership;
@@ -74,7 +74,10 @@ export class LogReader {
     return { term, vote, commitIndex, membership };
   }
 
-  /** Term of the entry at `index`, which may also be the one before `firstIndex`. Undefined if it is not in the log. */
+  /**
+   * Returns the term of the entry at `index`, or undefined if the entry is not in the log. This also works for the
+   * entry just before `firstIndex`.
+   */
   term(index: Index): Term | undefined {
     const { firstIndex, lastIndex } = this.range();
     return index < firstIndex - 1 || index >= lastIndex ? undefined : this.#context.logDb.term(this, index);

@@ -30,7 +30,10 @@ export class NodeUser {
     this.#noSession = noOpSession(shardId);
   }
 
-  /** Proposes a command; `undefined` means no session. A session of another shard fails with DL_ERR_SHARD_NOT_FOUND. */
+  /**
+   * Proposes a command. Pass `undefined` as `session` to propose without a session. A session of another shard fails
+   * with DL_ERR_SHARD_NOT_FOUND.
+   */
   propose(session: Session | undefined, command: BytesInput, options?: CallOptions): RequestState {
     return this.#calls.propose(session ?? this.#noSession, command, options);
   }
@@ -40,7 +43,7 @@ export class NodeUser {
     return this.#calls.proposeBatch(this.#noSession, commands, options);
   }
 
-  /** Like `NodeHost.syncPropose`; `undefined` means no session. */
+  /** Like `NodeHost.syncPropose`. Pass `undefined` as `session` to propose without a session. */
   async syncPropose(session: Session | undefined, command: BytesInput, options?: CallOptions): Promise<Result> {
     const outcome = await this.propose(session, command, options).completed;
     if (outcome.result === undefined) throw errorOf(outcome);

@@ -37,7 +37,8 @@ export interface NodeHostOptions {
   /**
    * Integer ≥ 1. The host refuses messages and data of other deployments. Default: the value stored in `dataDir`. A new
    * directory gets the deployment id of the masters, or 1 without masters. If the masters do not answer in time, the
-   * directory has the id 1 until they do. If a replica starts before they answer, it keeps the id 1 permanently.
+   * directory has the id 1 until they do. If a replica starts before they answer, the directory keeps the id 1
+   * permanently.
    */
   readonly deploymentId?: number;
   /** Length of a Raft tick in milliseconds, about the round trip time between hosts; 1 to 60,000. Default 50. */
@@ -52,8 +53,8 @@ export interface NodeHostOptions {
   readonly apiListenAddress?: string;
   /**
    * Certificates for TLS on the Raft port and the gRPC API. Callers of the API then need a role
-   * (docs/operate/security.md). Either all hosts of a deployment use TLS, or none. New connections use renewed files.
-   * Default: no encryption.
+   * (docs/operate/security.md). Either all hosts of a deployment use TLS, or none. After the files are renewed, new
+   * connections use the new files. Default: no encryption.
    */
   readonly mutualTls?: MutualTls;
   /**
@@ -72,14 +73,14 @@ export interface NodeHostOptions {
    */
   readonly notifyCommit?: boolean;
   /**
-   * Leaders on this host close client sessions that were not used for this many milliseconds: 1,000 to 30 days. Use the
-   * same value on all hosts. Default 0: sessions do not expire.
+   * Leaders on this host close client sessions that were not used for this many milliseconds. The range is 1,000
+   * milliseconds to 30 days. Use the same value on all hosts. Default 0: sessions do not expire.
    */
   readonly sessionTimeoutMs?: number;
   /**
    * Time between two background checks of the stored data against its checksums. A check covers each replica's newest
    * snapshot, and the records of on-disk objects and of `kv-disk`. At least 1,000 milliseconds, or 0 for no check.
-   * Default: 7 days, and 0 with `files`.
+   * Default: 7 days, or 0 if the option `files` is set.
    */
   readonly dataCheckIntervalMs?: number;
   /** Receives all counters, gauges and histograms, in addition to `writeHealthMetrics`. Default: none. */
@@ -124,16 +125,19 @@ export interface MasterLink extends NatsAccess {
   readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */
   readonly client?: MasterClientFactory;
-  /** Longest interval of reports to the masters, in milliseconds. Masters may need shorter ones. Default 3,000. */
+  /**
+   * Longest interval between reports to the masters, in milliseconds. The masters may need a shorter interval. Default
+   * 3,000.
+   */
   readonly reportIntervalMs?: number;
   /**
-   * After this time without a response, a peer is reported as silent; earlier if the masters need it. In milliseconds.
-   * Default 60,000.
+   * A peer is reported as silent after this many milliseconds without a response, or earlier if the masters need an
+   * earlier report. Default 60,000.
    */
   readonly peerSilenceMs?: number;
   /**
-   * Whether the host obeys messages of masters without a valid signature: "accept" obeys them, "require" refuses them
-   * and needs `mutualTls`. With `mutualTls` the host signs its own messages in both cases. Default "accept".
+   * What the host does when messages from the masters lack a valid signature: "accept" obeys them, "require" refuses
+   * them and needs `mutualTls`. With `mutualTls` the host signs its own messages in both cases. Default "accept".
    */
   readonly controlSignatures?: ControlSignatures;
 }
@@ -189,8 +193,8 @@ export function checkTarget(target: Target): void {
 /** Throws DL_ERR_INVALID_ARGUMENT unless `members` is a Map with replica ids as its keys. */
 export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Target>): void {
   const given: unknown = members;
-  // Do not use `instanceof`: maps of other libraries and of other realms, such as that of a test runner, are not
-  // instances of Map.
+  // Do not use `instanceof`: maps from other libraries and from other JavaScript realms, such as a test runner's realm,
+  // are not instances of Map.
   if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
     throw invalid(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
   }
@@ -204,7 +208,10 @@ function isAddress(address: string): boolean {
   return parseHostPort(address) !== undefined;
 }
 
-/** Returns the call's `timeoutMs`, or `defaultMs`. Throws DL_ERR_INVALID_CONFIG unless it is finite and above 0. */
+/**
+ * Returns the call's `timeoutMs`, or `defaultMs`. The timeout must be finite and above 0, or the function throws
+ * DL_ERR_INVALID_CONFIG.
+ */
 export function timeoutOf(options: CallOptions | undefined, defaultMs = DEFAULT_TIMEOUT_MS): number {
   const timeoutMs = options?.timeoutMs ?? defaultMs;
   if (!Number.isFinite(timeoutMs) || timeoutMs <= 0)

@@ -30,8 +30,8 @@ export interface Parts {
   readonly leaders: LeaderHub;
   readonly leaderRuns: WhileLeaderRunners;
   /**
-   * The warnings about state machines that were already logged. Without this set, every replica of an app would log the
-   * same warnings again.
+   * The state machine warnings that were already logged. Without this set, every replica of an app would log the same
+   * warnings again.
    */
   readonly machineWarnings: Set<string>;
   readonly events: EventHub;
@@ -43,7 +43,7 @@ export interface Parts {
    * and neither the configuration nor the masters have chosen that id.
    */
   readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
-  /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
+  /** Permanently stops all replicas, because the data directory is an old copy or is used twice. */
   readonly refuse: (refusal: DirectoryRefusal) => void;
   /** Closes all components. Rejects with DL_ERR_TIMEOUT if that takes longer than `timeoutMs`; see cleanup-stack.ts. */
   close(timeoutMs: number): Promise<void>;

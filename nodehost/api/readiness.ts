@@ -1,11 +1,11 @@
 /**
- * Decides when a host or master that has just opened is ready, which means that a rolling restart may stop the next
- * process. It is ready when each replica with data here runs and has caught up once, and messages pass to and from its
- * peers.
+ * Decides when a host or master that has just opened is ready. Being ready means that a rolling restart may stop the
+ * next process. A process is ready when two conditions hold: each replica with data here runs and has caught up once,
+ * and messages pass to and from the process's peers.
  *
  * A replica without a leader cannot catch up. There are two cases. If its shard has lost the quorum, the host must not
- * wait, because that would block every rollout. If this host is cut off from the leader, it must wait, because stopping
- * the next host would cost the quorum. `#leaderWaitMs` distinguishes the two.
+ * wait, because that would block every rollout. If this host is cut off from the leader, the host must wait, because
+ * the shard would lose its quorum when the next host stops. `#leaderWaitMs` distinguishes the two cases.
  *
  * Invariant: a host that was ready stays ready. So failures of other hosts, masters or NATS never make it unready.
  */
@@ -27,12 +27,12 @@ const READS_MAX = 256;
 /** The minimum time to wait for a leader, in election timeouts. An election begins within two timeouts. */
 const LEADERLESS_TIMEOUTS = 3;
 /**
- * How long the host stays unready for a problem whose cause may be a peer and not this host. It is longer than the
- * usual DNS cache time of 30 s, during which peers may still use this host's old address.
+ * How long the host stays unready for a problem that may be caused by a peer instead of this host. The wait is longer
+ * than the usual DNS cache time of 30 s. Until their caches expire, peers may still use this host's old address.
  */
 export const PEER_PROBLEM_WAIT_MS = 60_000;
 const NAMED_MAX = 20;
-/** Faults of replicas that are no longer members of their shard. */
+/** These faults mean that a replica is no longer a member of its shard. */
 const LEFT = ["removed", "superseded"];
 
 export interface ReadinessOptions {
@@ -42,7 +42,7 @@ export interface ReadinessOptions {
   readonly calls: Pick<Calls, "read">;
   /** Why the replica of a shard could not be started. */
   readonly failures: ReadonlyMap<ShardId, string> | undefined;
-  /** False while nothing shows that this host's network works. Default: always true. */
+  /** Returns true only if there is evidence that this host's network works. Default: always true. */
   readonly hasNetwork?: (() => boolean) | undefined;
 }
 
@@ -62,7 +62,7 @@ export class Readiness {
   readonly #options: ReadinessOptions;
   readonly #pending = new Set<Pending>();
   readonly #starting = new Set<ShardId>();
-  /** The hosts of the other voters and witnesses of the shards in which this host votes. */
+  /** The hosts of the other voters and witnesses, collected from every shard in which this host has a vote. */
   readonly #peers = new Set<Target>();
   readonly #sinceMs: TimeMs;
   readonly #timer: TimerHandle;
@@ -149,8 +149,8 @@ export class Readiness {
   }
 
   /**
-   * False if the replica was deleted, removed from its shard, replaced by another one, or stopped on request, whether
-   * by the masters, an operator or the application.
+   * True if the replica is expected to run. False if it was deleted, removed from its shard, replaced by another
+   * replica, or stopped on request, whether by the masters, an operator or the application.
    */
   #shouldRun(pending: Pending, replica: Replica | undefined): boolean {
     const { logDb, engine } = this.#options;
@@ -192,7 +192,10 @@ export class Readiness {
     return knowsLeader ? "is catching up" : "is looking for its leader";
   }
 
-  /** How long a replica without a leader keeps the host unready. `isIsolated`: no peer of any shard is connected. */
+  /**
+   * How long a replica without a leader keeps the host unready. `isIsolated` is true if no peer of any shard is
+   * connected.
+   */
   #leaderWaitMs(replica: Replica, isIsolated: boolean): number {
     const peers = votingPeers(replica);
     if (peers.length === 0) return 0;
@@ -239,7 +242,10 @@ export class Readiness {
   }
 }
 
-/** The hosts of the other voters and witnesses. None if the replica has no vote, because then no quorum depends on it. */
+/**
+ * The hosts of the other voters and witnesses. Empty if this replica has no vote, because then no quorum depends on
+ * this replica.
+ */
 function votingPeers({ replicaId, raft }: Replica): Target[] {
   const { voters, witnesses } = raft.membership;
   if (!voters.has(replicaId) && !witnesses.has(replicaId)) return [];

@@ -17,7 +17,10 @@ export class RejectionThrottle {
     this.#timers = timers;
   }
 
-  /** Counts a refusal. Returns a promise to await before the caller is told, or undefined if it may be told now. */
+  /**
+   * Counts a refusal. Returns a promise to await before delivering the refusal to the caller, or undefined if the
+   * refusal may be delivered now.
+   */
   next(): Promise<void> | undefined {
     if (++this.#count <= IMMEDIATE_MAX) return undefined;
     this.#nextTurn ??= new Promise((resolve) => {

@@ -11,7 +11,7 @@ import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/ty
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
-/** Requests the page of the registry with the shards after `afterShardId` from the masters. */
+/** Asks the masters for one page of the registry. The page has the shards after `afterShardId`. */
 type ReadPage = (afterShardId: ShardId) => Promise<RegistryView>;
 
 /**
@@ -22,7 +22,8 @@ const OLDER_MAX = 5;
 
 /**
  * Until a client asks for the registry, the host stores the entries of at most this many shards, which take about 5 MB.
- * It stores them at all so that it can serve a client that connects while the masters are unreachable.
+ * The host stores entries even without a client, so that it can serve a client that connects while the masters are
+ * unreachable.
  */
 const UNASKED_SHARDS_MAX = 10_000;
 
@@ -58,8 +59,8 @@ export class RegistryFeed {
   }
 
   /**
-   * Hosts that serve a shard, the leader's first. Reads the registry from the masters if the shard is unknown. Empty if
-   * they do not know it, or do not answer.
+   * Returns the hosts that serve a shard, with the leader's host first. Reads the registry from the masters if the
+   * shard is unknown. The result is empty if the masters do not know the shard, or do not answer.
    */
   async hostsOf(shardId: ShardId): Promise<readonly RegistryHost[]> {
     if (!this.#table.shards.has(shardId)) {
@@ -81,7 +82,8 @@ export class RegistryFeed {
 
   /**
    * Returns the keyspace of a shard, or "" if it has none. If the shard is unknown here, asks the masters in the
-   * background, and returns undefined, or "" once this host has received the whole registry.
+   * background. The result for an unknown shard is undefined until this host has received the whole registry, and ""
+   * after that.
    */
   keyspaceOf(shardId: ShardId): string | undefined {
     const shard = this.#table.shards.get(shardId);

@@ -1,8 +1,8 @@
 /**
  * Closes client sessions that were not used for `sessionTimeoutMs`. Every replica measures the ages of its sessions, so
- * they survive a change of leader. To close a session, the leader proposes the same entry that the client would
- * propose. Only that entry changes replicated state. So a proposal of the session that races with the entry is either
- * applied before it, or refused after it.
+ * the ages survive a change of leader. To close a session, the leader proposes the same entry that the client would
+ * propose. Only that entry changes replicated state. So if one of the session's proposals races with the closing entry,
+ * the proposal is either applied before that entry, or refused after it.
  *
  * Invariant: a session is closed only after a whole timeout in which none of its proposals was applied. Ages are
  * counted in timer periods, not by the clock, so a stall of the process adds at most one period.
@@ -19,7 +19,7 @@ import { type Engine, type Replica, RequestState } from "../engine/index.js";
  * period. A session expires up to one period late: with a timeout of 8 minutes, up to 1 minute.
  */
 const PERIODS = 8;
-/** Sessions that a host closes at a time, so that expiry leaves capacity for the proposals of clients. */
+/** A host closes at most this many sessions at a time, so that expiry leaves capacity for the proposals of clients. */
 const BATCH_MAX = 64;
 const NO_COMMAND = new Uint8Array(0);
 
@@ -29,9 +29,12 @@ export class SessionExpiry {
   readonly #env: Env;
   readonly #timer: TimerHandle | undefined;
   readonly #expired: { add(value?: number): void };
-  /** The last index of each replica's log at the time when the ages of its sessions were last increased. */
+  /** For each replica, the index at which its log ended when its session ages were last increased. */
   readonly #agedAt = new WeakMap<Replica, Index>();
-  /** Leaders that may have expired sessions. The set is non-empty if and only if `#closeDue` is running. */
+  /**
+   * Leader replicas in which some sessions may have expired. The set is non-empty if and only if `#closeDue` is
+   * running.
+   */
   readonly #due = new Set<Replica>();
 
   /** A `timeoutMs` of 0 turns expiry off. */
@@ -57,7 +60,7 @@ export class SessionExpiry {
       const { leaderId, last, role } = replica.status();
       const isBehind = applied < Math.min(last, this.#agedAt.get(replica) ?? 0);
       // Sessions do not age while there is no leader, because clients cannot use them then. Nor do they age while the
-      // replica is behind, because its unapplied entries may use them.
+      // replica is behind, because its unapplied entries may use the sessions.
       if (leaderId === 0 || isBehind) continue;
       this.#agedAt.set(replica, last);
       sessionAges.age();

@@ -1,7 +1,7 @@
 /**
- * Client sessions, as callers see them. Within a session, a proposal with an unknown outcome can be proposed again,
- * through any host, until it is answered, and is applied once. nodehost/rsm/sessions.ts has the state that a shard
- * keeps.
+ * Client sessions, as callers see them. Within a session, a proposal with an unknown outcome can be retried through any
+ * host until it is answered. Despite the retries, it is applied once. nodehost/rsm/sessions.ts has the state that a
+ * shard keeps.
  *
  *   const session = await host.syncGetSession(shardId)
  *   const result = await host.syncPropose(session, command)   // after outcome "unknown": repeat this call
@@ -28,7 +28,8 @@ import {
 type Phase = "none" | "register" | "propose" | "unregister" | "closed";
 
 /**
- * The client's side of a session: a command that is retried with it is applied once. One caller at a time may use it.
+ * The client's side of a session. A command that is retried within the session is applied once. Only one caller at a
+ * time may use the session.
  */
 export class Session implements SessionState {
   readonly shardId: ShardId;
@@ -94,9 +95,10 @@ export class Session implements SessionState {
   }
 
   /**
-   * Ends the current series, which is one command with its retries: its answer has arrived or is no longer needed. The
-   * next proposal gets a new series. A proposal that is given up while its outcome is unknown is applied at most once,
-   * and never after the next proposal. Throws DL_ERR_INVALID_SESSION while the proposal is in flight.
+   * Ends the current series, which is one command with its retries. Call it when the command's answer has arrived or is
+   * no longer needed. The next proposal gets a new series. A proposal that is given up while its outcome is unknown is
+   * applied at most once, and never after the next proposal. Throws DL_ERR_INVALID_SESSION while the proposal is in
+   * flight.
    */
   proposalCompleted(): void {
     this.#mustBe("propose");
@@ -107,7 +109,7 @@ export class Session implements SessionState {
     this.#answered = false;
   }
 
-  /** Prepares an open session for `proposeSession`, which then closes it. `syncCloseSession` does both. */
+  /** Prepares an open session for `proposeSession`, which then closes it. `syncCloseSession` performs both steps. */
   prepareForUnregister(): void {
     this.#mustBe("propose");
     this.#phase = "unregister";

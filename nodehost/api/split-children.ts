@@ -19,8 +19,8 @@ import type { Parts } from "./parts.js";
 type Chunks = AsyncIterable<Uint8Array>;
 
 /**
- * The functions of the replicated objects with which a host reads the phase of a shard's split, and builds the
- * snapshots of the new shards.
+ * Functions that the replicated objects provide for splits. A host uses them to read the phase of a shard's split, and
+ * to build the snapshots of the new shards.
  */
 export interface ObjectShardSplitter {
   /**
@@ -30,7 +30,7 @@ export interface ObjectShardSplitter {
   splitOf(shardId: ShardId): (SplitReport & { readonly sealedIndex: Index }) | undefined;
   /**
    * Describes the backlog of outgoing messages that would delay the shard's split, if any. A shard is sealed (its state
-   * is final) only when they are delivered. Only the runner knows the backlog.
+   * is final) only when those messages are delivered. Only the runner knows the backlog.
    */
   backlogOf(shardId: ShardId): string | undefined;
   /**
@@ -56,12 +56,12 @@ interface Birth {
 }
 
 const FIRST_TERM = 1;
-/** The bytes that may wait to be written to a child's snapshot. Above this, reading the parent's snapshot pauses. */
+/** If more bytes than this are waiting to be written to a child's snapshot, reading the parent's snapshot pauses. */
 const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 
 /**
  * Stores the local replicas of a split's new shards, without starting them. Rejects with DL_ERR_SHARD_NOT_READY unless
- * the local replica of the shard that is split is sealed, which means that its state is final.
+ * the local replica of the parent shard is sealed, which means that its state is final.
  */
 export async function storeChildReplicas(
   parts: Parts,
@@ -100,8 +100,8 @@ export async function storeChildReplicas(
 async function land({ parts, request, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
   const { shardId, replicaId, membership } = child;
   const name = `shard ${shardId} replica ${replicaId}`;
-  // Like every first start, this must not reuse the id of a replica that has been on this host, because that replica
-  // may have voted.
+  // As at every first start, the new replica must not reuse the id of a former replica on this host, because that
+  // former replica may have voted.
   if (parts.logDb.isRemoved({ shardId, replicaId })) throw new OpError("DL_ERR_REPLICA_REMOVED", name);
   const { incomplete } = parts.logDb.recovery();
   if (incomplete !== undefined) throw new OpError("DL_ERR_DATA_LOST", `${name} may have been here: ${incomplete}`);

@@ -1,6 +1,6 @@
 /**
- * Starts replicas, after checking their configuration and targets. A replica is restarted automatically if its state
- * machine was lost with its worker thread, or found the disk full.
+ * Starts replicas, after checking their configuration and targets. A replica is restarted automatically in two cases:
+ * its state machine was lost together with its worker thread, or its state machine found the disk full.
  */
 
 import { backoffMs } from "../../shared/backoff.js";
@@ -35,7 +35,10 @@ import { checkMembers, checkTarget } from "./options.js";
 import type { Parts } from "./parts.js";
 import { warn } from "./warn.js";
 
-/** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
+/**
+ * Delay before a restart after a full disk. The delay doubles each time that the state machine finds the disk full
+ * again at the same log entry.
+ */
 const FULL_RETRY_MS = 1_000;
 const FULL_RETRY_MS_MAX = 15_000;
 
@@ -153,8 +156,8 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let onDiskFull: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // The `onDiskFull` callback reports a full disk. As long as it exists, it keeps all variables of this function in
-    // memory. So set it only for on-disk state machines, which need it.
+    // The `onDiskFull` callback reports a full disk. As long as the callback exists, it keeps all variables of this
+    // function in memory. So set it only where it is needed: for on-disk state machines.
     if (spec.kind === "onDisk") onDiskFull = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, onDiskFull });
@@ -171,17 +174,15 @@ interface Again {
   readonly logger: Logger;
   /** Called after the first start, and after each restart. */
   readonly onStarted: ((replica: Replica) => void) | undefined;
-  /**
-   * `stuckAt` is the applied index at which the state machine last found the disk full. `times` counts the retries at
-   * that index, and determines the backoff.
-   */
+  /** The applied index at which the state machine last found the disk full. */
   readonly stuckAt: Index;
+  /** The number of retries at the index `stuckAt`. It determines the backoff. */
   readonly times: number;
 }
 
 /**
- * Restarts a replica whose state machine found the disk full, after a backoff. Until the restart, the replica takes
- * part in its shard, and its state machine answers stale reads.
+ * Waits for a backoff, and then restarts a replica whose state machine found the disk full. Until the restart, the
+ * replica takes part in its shard, and its state machine answers stale reads.
  */
 async function restartAfterDiskFull(
   engine: Engine,
@@ -198,8 +199,8 @@ async function restartAfterDiskFull(
 }
 
 /**
- * Restarts the replica with its current configuration, unless someone else stops or replaces it. Meanwhile calls fail
- * with `code`, which callers retry.
+ * Restarts the replica with its current configuration, unless someone else stops or replaces it. During the restart,
+ * calls fail with the error `code`, and callers retry them.
  */
 async function startAgain(
   engine: Engine,
