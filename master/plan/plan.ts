@@ -51,7 +51,7 @@ export function plan(view: PlanView, nowMs: number, seed: number): Plan {
   return runAllSteps(planIncrementally(view, nowMs, seed));
 }
 
-/** Plans only the commands that record what hosts report about themselves. It checks no shard. */
+/** Plans only the commands that record the hosts' reports about themselves. This function checks no shard. */
 export function planHostRecordUpdates(view: PlanView): PlannedAction[] {
   return planHostRegistrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
 }
@@ -175,8 +175,8 @@ function isSplitting({ db }: PlanView, opened: readonly PlannedAction[]): boolea
 const SORTED_AT_ONCE_MAX = 4_096;
 
 /**
- * Sorts the statuses by shard id. While a new leading master waits for reports, nearly all shards have a status. A
- * single sort would then block the event loop, so the ids are scanned in small steps instead.
+ * Sorts the statuses by shard id. While a new leading master waits for reports, nearly all shards have a status.
+ * Sorting that many in one call would block the event loop, so the shard ids are then scanned in small steps instead.
  */
 function* inOrder(
   statuses: ReadonlyMap<ShardId, ShardStatus>,
@@ -193,8 +193,8 @@ function* inOrder(
 }
 
 /**
- * True for commands that only record observed facts. The leading master proposes these even while it is restricted to
- * observing.
+ * True for commands that only record observed facts. The leading master proposes such commands even while it is
+ * restricted to observing.
  */
 function isWatching(action: PlannedAction): boolean {
   if (action.kind !== "commit") return false;

@@ -6,17 +6,17 @@ import type { PlanView } from "../types.js";
 import type { Wait } from "../waits.js";
 
 /**
- * The estimate uses the mean duration of at most this many recently finished transfers. Older transfers may have had
- * other sizes or limits.
+ * The estimate of the remaining repair time uses the mean duration of at most this many recently finished transfers.
+ * Older transfers may have had other sizes or limits.
  */
 const SAMPLES_MAX = 20;
 const SAMPLE_AGE_MS_MAX = 3_600_000;
 
 /** The numbers of operations that this pass could not open because of a limit. */
 export interface Backlog {
-  /** Operations that wait for the limit on repairs in the whole deployment. */
+  /** The number of operations that wait because the whole deployment is at its limit on repairs. */
   inAll: number;
-  /** Operations that wait because the hosts that should take the new replica are at their limit. */
+  /** The number of operations that wait because the hosts that should take the new replica are at their limit. */
   perHost: number;
 }
 

@@ -15,8 +15,8 @@ import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../sha
 import { hostsCrashedByShard } from "./crash-spread.js";
 
 /**
- * Returns why the operation should abandon its target host, as the note with which it fails. Undefined if it keeps the
- * host.
+ * Returns why the operation should abandon its target host, or undefined if the operation keeps the host. The reason
+ * becomes the note of the failed operation.
  */
 export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operation: Operation): string | undefined {
   const target = stepTargetOf(operation, "join");
@@ -30,8 +30,8 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
   if (fails && (operation.kind === "move" || hasOtherHost(ctx, facts, operation, false)))
     return "the new host keeps failing";
   if (problem === undefined) return undefined;
-  // A move is not urgent. So it may continue slowly, but if it stalls or its target keeps failing, it is abandoned even
-  // if there is no other host.
+  // A move is not urgent. So a slow move may continue. But a move is abandoned if it stalls or its target keeps
+  // failing, even if there is no other host.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
   if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;
@@ -41,7 +41,7 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
 
 /**
  * True if the old member's own host could take the new replica. This requires that the old member has lost its data, so
- * that it can be removed first.
+ * that the old member can be removed first.
  */
 export function canReuseOldMemberHost(ctx: PlanContext, old: MemberFacts | undefined): boolean {
   return old !== undefined && hasLostData(old) && ctx.host(old.hostId)?.state === "Up";

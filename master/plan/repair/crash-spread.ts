@@ -1,6 +1,6 @@
 /**
  * Finds shards that seem to crash their hosts, for example through a command that exhausts the heap. A new replica
- * would crash one more host, and harm all shards there, so such a shard gets none.
+ * would crash one more host, and harm all shards there, so such a shard gets no new replica.
  *
  * Invariant: if only one host crashes, the host is blamed, even if it crashed while receiving the shard. The shard is
  * blamed only when a second host crashes.
@@ -36,9 +36,9 @@ export function hostsCrashedByShard(ctx: PlanContext, { shard, voters }: ShardFa
 
 /**
  * True if the crashes seem to have followed the shard to the target of this transfer: the target entered a crash loop
- * during the transfer or soon after it, or died before its replica had caught up. A later death says nothing about the
- * shard, because preemptible cloud machines die one after another anyway. A transfer that never began cannot have
- * caused a crash.
+ * during or soon after the transfer, or the target died before its replica had caught up. A host that dies later says
+ * nothing about the shard, because preemptible cloud machines die one after another anyway. A transfer that never began
+ * cannot have caused a crash.
  */
 function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: ReplicaAddition): boolean {
   const host = ctx.host(to);
@@ -48,7 +48,7 @@ function isFollowed(ctx: PlanContext, { operation, to, ageMs, endedMs }: Replica
   const hasCaughtUp =
     operation.state === "done" || operation.step > operation.steps.findIndex(({ kind }) => kind === "catchUp");
   if (host.state === "Down" && !hasCaughtUp) failedMs.push(host.ageMs);
-  // A failure is dated by the host's last report before it, so it can appear up to one report interval earlier than it
-  // happened. Allow for that when comparing it with the start of the transfer.
+  // The time of a failure is taken from the host's last report before the failure, so that time can be up to one report
+  // interval too early. Allow for this error in the comparison with the start of the transfer.
   return failedMs.some((sinceMs) => sinceMs <= ageMs + reportIntervalMs && sinceMs >= endedMs - downMs);
 }

@@ -12,13 +12,13 @@ import type { ApiLeaderTransfer } from "../types.js";
 import { stepRequestId } from "./host-requests.js";
 
 /**
- * If a step of an operation reaches this attempt without even an error reply, the leader's host is assumed to receive
- * no requests, although it still reports.
+ * If a step of an operation reaches this attempt number without even an error reply, the planner assumes that the
+ * leader's host receives no requests, although that host still sends reports.
  */
 const UNANSWERED_ATTEMPT = 3;
 /**
- * One attempt in this many also considers the voters that are a last choice (eligibility.ts), in case the better voters
- * cannot take over.
+ * One in this many attempts to transfer the leadership also considers the voters that eligibility.ts ranks as a last
+ * choice, in case the better voters cannot take over.
  */
 const LAST_CHOICE_EVERY = 4;
 

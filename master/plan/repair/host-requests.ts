@@ -55,7 +55,7 @@ export function stepRequestId(operation: Operation, replicaId: number): string {
   return `${operation.operationId}.${operation.step}.${operation.attempt}.${replicaId}`;
 }
 
-/** Delay before attempt `attempt + 1`. */
+/** Returns the delay between the given attempt and the next attempt. */
 export function retryDelayMs(ctx: PlanContext, attempt: number): number {
   const { retryMs, retryMaxMs } = ctx.view.config;
   return backoffMs(retryMs, retryMaxMs, attempt - 1);
@@ -68,7 +68,7 @@ export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step
     .hasLasted("attempt", retryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
 }
 
-/** Why the operation abandons the host of its new replica; undefined if the host works or may come back. */
+/** Returns why the operation abandons the host of its new replica, or undefined if the host works or may come back. */
 export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLocation): string | undefined {
   const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];
   if (record === undefined || record.removed) return "the new host is removed";

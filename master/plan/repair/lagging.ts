@@ -1,7 +1,7 @@
 /**
- * Finds members whose hosts report, but which do not get their leader's entries in time, so that `status` can name them
- * early. progress.ts decides when such a member counts as stalled or too slow. The member can then be replaced, or the
- * attempt to add it can be abandoned.
+ * Finds members that do not get their leader's entries in time, although their hosts report. This lets `status` name
+ * those members early. progress.ts decides when such a member counts as stalled or too slow. The member can then be
+ * replaced, or the attempt to add it can be abandoned.
  */
 
 import { pluralize } from "../../../shared/text/count.js";
@@ -33,7 +33,10 @@ export function lagText(ctx: PlanContext, { operation, leader, members }: ShardF
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 
-/** Remembers the pairs of hosts between which a leader does not hear a voter, or cannot replicate entries to it. */
+/**
+ * Remembers the broken links between hosts. The link between a leader's host and a voter's host is broken if the leader
+ * does not hear the voter, or cannot replicate entries to the voter.
+ */
 export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFacts): void {
   const { memberSilentMs } = ctx.view.config;
   for (const { replicaId, hostId, condition, live, trouble, progress: tracked } of voters) {
@@ -50,9 +53,9 @@ export function recordBrokenLinks(ctx: PlanContext, { leader, voters }: ShardFac
 }
 
 /**
- * The hosts to name in `status`, each with the peers to which its link has recently been broken. Either end of a broken
- * link may be at fault, the leader's as well as the member's: even a host that receives nothing may be a leader. So the
- * host with the most broken links is named first, and its peers are not named again for the same links.
+ * Returns the hosts to name in `status`. Each host maps to the peers to which it has recently had a broken link. The
+ * fault may be at the leader's end of a link as well as at the member's end: even a host that receives nothing may be a
+ * leader. So the host with the most broken links is named first, and its peers are not named again for the same links.
  */
 export function hostsWithBrokenLinks(ctx: PlanContext): ReadonlyMap<HostId, readonly HostId[]> {
   const peers = new Map<HostId, Set<HostId>>();

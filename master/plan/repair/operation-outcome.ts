@@ -37,8 +37,8 @@ export interface WantedOperation {
   readonly kind: OperationKind;
   readonly reason: string;
   /**
-   * Builds the steps. The planner defers this call until it tries to open the operation, because the choice of a host
-   * depends on the earlier decisions of the pass. explain.ts also calls it, to show the steps.
+   * Builds the operation's steps. The planner defers this call until it tries to open the operation, because the choice
+   * of a host depends on the earlier decisions of the pass. explain.ts also calls `build`, to show the steps.
    */
   readonly build: () => BuiltOperation | UnplacedOperation;
 }

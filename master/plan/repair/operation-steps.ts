@@ -1,8 +1,8 @@
 /**
  * Continues an open membership operation. A step is completed only by observed state (the confirmed membership and the
  * reports), and never by the reply to a request, which may be lost or late. So a new leading master needs only shard 0
- * and current reports to continue where its predecessor stopped, under the same operation id (tested as V7 in
- * plan.test.ts).
+ * and current reports to continue where its predecessor stopped, under the same operation id (see the test named "V7"
+ * in plan.test.ts).
  */
 
 import { type HostAction, troubleText } from "../../../shared/types/control.js";
@@ -47,8 +47,8 @@ export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
 };
 
 /**
- * After this many failed operations in a row, the shard's leader is suspected as the cause too, because it sends the
- * snapshots. `changeSender` then tries to transfer the leadership.
+ * After this many failed operations in a row, the planner also suspects the shard's leader of causing the failures,
+ * because the leader sends the snapshots. `changeSender` then tries to transfer the leadership.
  */
 const SENDER_FAILURES = 2;
 
@@ -74,8 +74,8 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (facts.leader === undefined) return outcomeWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
-  // Shard 0 records a failure against the replica of the current step. Here that step is the removal of the old
-  // replica, but the new replica is at fault. So advance to the next step first, so that the new replica is blamed.
+  // Shard 0 records a failure against the replica of the current step. Here the current step removes the old replica,
+  // but the new replica is at fault. To blame the new replica, advance to the next step before failing.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = buildFinishAction(ctx, { ...operation, step }, end.state, end.note);
@@ -141,7 +141,7 @@ function memberOf(facts: ShardFacts, place: ReplicaLocation): MemberFacts | unde
   return facts.members.find((m) => m.replicaId === place.replicaId);
 }
 
-/** Why the operation must end now; undefined = it continues. Checked in every pass. */
+/** Returns why the operation must end now, or undefined if it continues. Every pass checks this. */
 function whyEnd(running: RunningOperation): OperationEnd | undefined {
   const { facts, operation } = running;
   const newMember = stepTargetOf(operation, "join");
@@ -255,8 +255,8 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocati
 /**
  * Returns why the operation must end after its new replica has been promoted, or undefined if it continues. Normally
  * the new replica stays and the old replica is removed even if it has returned, because the expensive transfer is
- * already done. The exceptions are a new replica that has died while the old replica is live, a shard that has lost
- * another voter or a witness meanwhile, and a shard that no longer has a surplus voter.
+ * already done. There are three exceptions: the new replica has died while the old replica is live; the shard has lost
+ * another voter or a witness meanwhile; or the shard no longer has a surplus voter.
  */
 function whyEndAfterPromotion(
   running: RunningOperation,
@@ -268,8 +268,8 @@ function whyEndAfterPromotion(
   if (old === undefined) return undefined;
   const trouble = cancelForLostVoter(facts, newMember, oldMember);
   if (trouble !== undefined || !old.live) return trouble;
-  // An earlier, canceled operation may have requested the removal of another voter, which took effect after this
-  // operation was opened. The old voter is then no longer surplus.
+  // An earlier, canceled operation may have requested the removal of another voter, and that removal may have taken
+  // effect after this operation was opened. The old voter is then no longer surplus.
   if (old.role === "voter" && facts.voters.length <= facts.shard.spec.voters && !mayRemoveBeforeReplacement(old))
     return { state: "canceled", note: "the shard no longer has a surplus voter" };
   const added = memberOf(facts, newMember);
@@ -370,8 +370,8 @@ function moveLeaderBeforeRemoval(
 
 /**
  * Before a large snapshot is sent, moves the leadership off a host that is slow or taken out of use. The leader sends
- * the snapshot, so a later change of leader would restart the transfer. Returns undefined once the snapshot may be
- * sent, which is also the case if the leadership does not move in time.
+ * the snapshot, so a later change of leader would restart the snapshot transfer. Returns undefined once the snapshot
+ * may be sent. The snapshot may also be sent if the leadership does not move in time.
  */
 function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): OperationOutcome | undefined {
   const from = facts.leader?.hostId ?? "";
@@ -443,7 +443,9 @@ function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocatio
   });
 }
 
-/** Sends the request for the current step. If it has no effect for a while, it is retried with a new request id. */
+/**
+ * Sends the request for the current step. A request that has no effect for a while is retried with a new request id.
+ */
 export function requestCurrentStep(
   running: RunningOperation,
   hostId: string,

@@ -4,8 +4,8 @@
  * better target host, and the notes in `status`.
  *
  * Invariants: a new leader sends the data from the beginning, so a change of leader restarts the measurement. Loading a
- * snapshot counts as progress for as long as a slow disk would need. A transfer that waits for its sender, or is slow
- * because of the sender, does not count against its target.
+ * snapshot counts as progress for as long as a slow disk would need. The target host is not blamed if a transfer waits
+ * for its sender, or is slow because of the sender.
  */
 
 import type { MemberProgress } from "../../../shared/types/control.js";
@@ -25,7 +25,10 @@ const FAR = 10;
  * the shard itself, every target is slow. The growing factor then brings the search for a faster target to an end.
  */
 const GROWTH = 4;
-/** The assumed speed of other hosts until a transfer has measured it. It is also the assumed speed of a slow disk. */
+/**
+ * Other hosts are assumed to have this speed until a transfer has measured their real speed. A slow disk is assumed to
+ * have this speed too.
+ */
 const ASSUMED_BYTES_PER_SECOND = 1_000_000;
 
 /** A member whose catch-up progress is tracked, together with its shard and its leader. */
@@ -46,8 +49,8 @@ export type ProgressProblem =
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
 
 /**
- * Updates and returns the member's progress record, from its leader's report. Call it in every check of the shard for
- * as long as the member is tracked: a check that does not call it drops the record.
+ * Updates and returns the member's progress record, from its leader's report. Call this function in every check of the
+ * shard for as long as the member is tracked. A check without this call drops the record.
  */
 export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRecord {
   const { shard, leader, replicaId, step = 0 } = follower;
@@ -65,7 +68,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const sentBytes = copy?.sentBytes ?? 0;
   const gap = match === 0 ? Number.MAX_SAFE_INTEGER : commit - match;
   const isMeasured = !keepsUp(ctx, follower, reported) && ctx.view.detector.failingAlike === undefined;
-  // A member that keeps up and later falls behind must not be compared with its best position of that earlier time.
+  // If a member falls behind, do not compare it with the best position that it had while it was still keeping up.
   const best = isMeasured && last?.isMeasured === true ? last : undefined;
   const furthestBytes = Math.max(sentBytes, best?.furthestBytes ?? 0);
   const smallestGap = Math.min(gap, best?.smallestGap ?? gap);
@@ -73,8 +76,8 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   const isAtSameBest = isSameStep && best?.furthestBytes === furthestBytes && best.smallestGap === smallestGap;
   const awaitsTurn =
     follower.step !== undefined && match === 0 && sentBytes === 0 && isBehindSmallCopies(ctx, follower);
-  // Under overload, a member may keep storing entries and still fall behind, because clients write even faster. That is
-  // not its fault.
+  // Under overload, a member may keep storing entries and still fall behind, because clients write even faster. The
+  // member is not at fault then.
   const isOutpaced =
     follower.step === undefined &&
     match > (last?.match ?? 0) &&
@@ -135,8 +138,8 @@ function keepsUp(
 ): boolean {
   if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
   // Under heavy writes a healthy member is always many entries behind, but never for long. So judge an established
-  // member by time: its leader reports `behindMs` if it has been behind for unusually long, or if it had acknowledged
-  // no entries when its lag began.
+  // member by time. The leader reports `behindMs` if the member has been behind for unusually long, or if the member
+  // had acknowledged no entries when its lag began.
   if (step === undefined) return reported.behindMs === undefined;
   // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
   // reported only occasionally.
@@ -144,9 +147,9 @@ function keepsUp(
 }
 
 /**
- * True if the member's position is expected to change. False while there is a known reason why it does not, for example
- * while the member restores a snapshot. A restore reports no progress. Waiting for the restore is safe, because the
- * member reports a fault if the restore fails.
+ * True if the member's position is expected to change. False while the position stays the same for a known reason, for
+ * example while the member restores a snapshot. A restore reports no progress. Waiting for the restore is safe, because
+ * the member reports a fault if the restore fails.
  */
 function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
@@ -164,8 +167,8 @@ export function checkProgress(
   const sizeBytes = sizeOf(follower);
   const limitMs = ctx.view.config.progressMs;
   const loadMs = isLoading ? (1_000 * sizeBytes) / ASSUMED_BYTES_PER_SECOND : 0;
-  // Bytes count as sent when they enter the socket buffers, so the count does not advance while those drain. If the
-  // sender has little bandwidth, every target then appears stalled. So, once bytes have been sent, each failed
+  // Bytes count as sent when they enter the socket buffers, so the count does not advance while the buffers drain. If
+  // the sender has little bandwidth, every target then appears stalled. So, once bytes have been sent, each failed
   // operation of the shard doubles the timeout.
   const timeoutMs = limitMs * (furthestBytes > 0 ? 2 ** (shard.failure?.count ?? 0) : 1) + loadMs;
   const forMs = ctx.nowMs - Math.max(gainedMs, excusedMs);
@@ -185,7 +188,7 @@ export function checkProgress(
 
 /**
  * True if the transfer may be queued behind other transfers, because a host sends and receives only a few snapshots at
- * a time. The transfers ahead of it are judged by their own progress records.
+ * a time. The transfers ahead in the queue are judged by their own progress records.
  */
 function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolean {
   const others = ctx.additions.streams.filter(({ shardId }) => shardId !== shard.shardId);
@@ -194,9 +197,9 @@ function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolea
 }
 
 /**
- * True if this small shard may be queued behind other small transfers to the same host. Hundreds of them can be queued,
- * and each finishes too quickly to appear in reports. So the queue counts as moving for as long as some of them
- * complete.
+ * True if the shard is small, and its transfer may be queued behind other small transfers to the same host. Hundreds of
+ * small transfers can be queued, and each finishes too quickly to appear in reports. So the queue counts as moving for
+ * as long as some of these transfers complete.
  */
 function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
   const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
@@ -212,8 +215,8 @@ function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytes
 }
 
 /**
- * Returns the speed in bytes per second at which the host is known to receive: the sum of its running transfers, or the
- * speed of a finished transfer if that is higher.
+ * Returns how fast the host is known to receive data, in bytes per second. The result is the combined speed of the
+ * running transfers to the host, or the speed of a finished transfer if that is higher.
  */
 function speedTo(ctx: PlanContext, hostId: HostId): number {
   const running = ctx.additions.streams.reduce(
@@ -227,8 +230,8 @@ function speedTo(ctx: PlanContext, hostId: HostId): number {
 }
 
 /**
- * The best speed of transfers to other hosts. A short transfer only gives a lower bound of a host's speed, so the
- * assumed speed also counts until a long transfer has been measured.
+ * Returns the best speed of transfers to other hosts. A short transfer gives only a lower bound of a host's speed, so
+ * `ASSUMED_BYTES_PER_SECOND` also counts as one of the speeds until a long transfer has been measured.
  */
 function speedElsewhere(ctx: PlanContext, hostId: HostId): number {
   const samples = ctx.additions.samples.filter(({ to }) => to !== hostId);

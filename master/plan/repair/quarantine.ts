@@ -1,8 +1,8 @@
 /**
- * Stops quarantined replicas, whose state differs from the majority's (master/db/update-scrub.ts records them), because
- * they must not serve requests. Such a replica transfers its leadership and is stopped, provided that the other members
- * have a quorum without it. Normal repair then replaces it like a lost replica. While a quarantined replica leads, no
- * new replica is added, because the new replica would copy the wrong state.
+ * Stops quarantined replicas, because they must not serve requests. The state of such a replica differs from the
+ * majority's (master/db/update-scrub.ts records these replicas). The replica transfers its leadership and is stopped,
+ * provided that the other members have a quorum without it. Normal repair then replaces it like a lost replica. While a
+ * quarantined replica leads, no new replica is added, because the new replica would copy the wrong state.
  */
 
 import { mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";

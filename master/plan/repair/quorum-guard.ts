@@ -17,7 +17,7 @@ export type MembershipStep =
   | { readonly kind: "promote"; readonly replicaId: ReplicaId }
   | { readonly kind: "remove"; readonly replicaId: ReplicaId };
 
-/** Why the step must not be taken now; undefined = it is safe. */
+/** Returns why the step must not be taken now, or undefined if the step is safe. */
 export function checkQuorumForStep(facts: ShardFacts, step: MembershipStep): QuorumGuardWait | undefined {
   const obstacle = obstacleOf(facts, step);
   return obstacle && { kind: "quorumGuard", obstacle };

@@ -12,8 +12,8 @@ import type { Backlog } from "./backlog.js";
 import { buildCommitAction } from "./host-requests.js";
 
 /**
- * A shard that needs an operation. `pass` is the result of its check, if this planning pass has checked it. Otherwise
- * `place` is its queue entry from an earlier pass.
+ * A shard that needs an operation. If this planning pass has checked the shard, the field `pass` holds the result of
+ * that check. If not, the field `place` holds the shard's queue entry from an earlier planning pass.
  */
 export interface QueuedShard {
   readonly shardId: ShardId;
@@ -66,7 +66,7 @@ export function* openQueuedOperations(
   return actions;
 }
 
-/** True if the obstacle that the shard's last check found is still there. */
+/** True if the shard is still blocked by the obstacle from its last check. */
 function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: RepairQueueEntry, backlog: Backlog): boolean {
   if (ctx.repairsWeight >= repairsMaxOf(ctx.view)) {
     backlog.inAll += 1;

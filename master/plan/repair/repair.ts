@@ -49,7 +49,10 @@ export type RepairDecision =
 
 const NOTHING: RepairDecision = { waiting: NO_WAITS };
 
-/** Checks a shard for one kind of problem. Returns undefined if the shard does not have it, and the next check runs. */
+/**
+ * Checks a shard for one kind of problem. Returns undefined if the shard does not have that problem. The next check
+ * then runs.
+ */
 type Check = (ctx: PlanContext, facts: ShardFacts) => RepairDecision | undefined;
 
 /** The most urgent problem comes first. A shard has one operation at a time, so only the first finding counts. */
@@ -101,7 +104,8 @@ function addMissingVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | 
 }
 
 /**
- * Replaces a voter that must leave. An unhealthy voter goes before a voter on a draining host, which still works well.
+ * Replaces a voter that must leave. An unhealthy voter is replaced before a voter on a draining host, because a voter
+ * on a draining host still works well.
  */
 function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const evicted =
@@ -124,7 +128,7 @@ function removeExtraVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision |
 }
 
 /**
- * Adds and removes witnesses to match the spec. Witnesses that were added manually count, but are never removed.
+ * Adds and removes witnesses to match the spec. Manually added witnesses are counted, but are never removed.
  *
  * A new witness counts towards the quorum size before it runs. So a lost witness is removed before its replacement is
  * added, because adding first would make the quorum harder to reach. A live witness is removed after its replacement is
@@ -153,7 +157,7 @@ function fixNonVoters(ctx: PlanContext, facts: ShardFacts): RepairDecision | und
   const actual = facts.nonVotings.length;
   const surplus = surplusOf(facts).at(-1);
   const what = `${pluralize(actual, "non-voting member")}, wanted ${wanted}`;
-  // A member that the placement rules do not want is removed only after a member that they do want has been added.
+  // First add a member that the placement rules ask for, and only then remove a member that they do not ask for.
   if (surplus !== undefined && (missing.length === 0 || actual > wanted)) return removing(facts, surplus, what);
   if (missing.length === 0) return undefined;
   const names = [...new Set(missing.map((slot) => slot.name))].join(", ");
@@ -176,7 +180,8 @@ function describe(m: MemberFacts): string {
 }
 
 /**
- * Describes why a member must leave. It is not used for "applyOverdue", which is described by the member's `trouble`.
+ * Describes why a member must leave. This function is not used for the reason "applyOverdue": the member's `trouble`
+ * describes that case.
  */
 function evictionText(eviction: EvictionReason): string {
   if (eviction === "hostFailing") return "its host keeps failing";
@@ -247,8 +252,8 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
 function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOperation | undefined {
   if (roleOf(need) !== "voter") return undefined;
   const { oldMember } = need;
-  // If a non-voting member that the spec asks for is promoted, another one must be added afterwards. That is worth it
-  // only in an emergency.
+  // If the spec asks for a non-voting member, promoting that member means adding another one afterwards. The extra work
+  // is worth it only in an emergency.
   const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isUnreliable(oldMember));
   const reused =
     findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
@@ -259,8 +264,8 @@ function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOpe
   const { oldMember } = need;
   const placement = chooseHost(ctx, facts, need);
   if (!("place" in placement)) return fallBackWithoutHost(ctx, facts, oldMember, placement);
-  // If the only free host is the one on which the last operation has just failed, prefer the host of the old voter that
-  // has lost its data. Remove that voter first, so that its host becomes free.
+  // If the last operation has just failed on the only free host, and the old voter has lost its data, prefer the old
+  // voter's host. Remove the old voter first, so that its host becomes free.
   const hasJustFailed = placement.place.hostId === facts.shard.failure?.hostId;
   if (hasJustFailed && oldMember && canReuseOldMemberHost(ctx, oldMember) && canRemoveFirst(facts, oldMember))
     return buildRemoval(facts, oldMember);
@@ -340,10 +345,11 @@ function surplusOf({ nonVoterSlots, nonVotings }: ShardFacts): readonly MemberFa
 }
 
 /**
- * True if the old voter may be removed before its replacement is added. If no other host is left, that lets its own
- * host take the new replica (two members never share a host). It is allowed if the voter's host is alive but its data
- * is gone, because such a voter can never help to form a quorum again. It is also allowed if the voter must leave
- * because its data is damaged. A voter on a silent host stays, because it may return with its data.
+ * True if the old voter may be removed before its replacement is added. If no other host is left, this early removal
+ * lets the voter's own host take the new replica (two members never share a host). The early removal is allowed if the
+ * voter's host is alive but the voter's data is gone, because such a voter can never help to form a quorum again. The
+ * early removal is also allowed if the voter must leave because its data is damaged. A voter on a silent host stays,
+ * because it may return with its data.
  */
 function canRemoveFirst(facts: ShardFacts, oldMember: MemberFacts): boolean {
   if (!mayRemoveBeforeReplacement(oldMember)) return false;
@@ -394,8 +400,8 @@ type Placed = Pick<MemberFacts, "hostId">;
  *
  * - No member is chosen if a placement rule `replica:…` asks for non-voting members on certain hosts. Those hosts were
  *   selected for those members, and not for voters.
- * - No member is chosen while a free host would spread the voters better. Otherwise the non-voting member that is added
- *   afterwards could take that host, and no voter could move there any more.
+ * - No member is chosen while a free host would spread the voters better. Without this rule, the non-voting member that
+ *   is added after the promotion could take that free host, and no voter could move there any more.
  * - Among the remaining candidates, the member that shares the fewest failure domains with the other voters is chosen.
  */
 export function chooseNonVoterToPromote(

@@ -4,9 +4,9 @@
  * Invariant (M9 in the simulator): while a lost voter is replaced, no step makes the shard vulnerable to failures that
  * it would have survived before that step. With an odd number of voters and witnesses, a promotion raises the quorum.
  * For example, three voters of which one is lost would become four with a quorum of three, and the shard would depend
- * on the new member. So the lost voter is removed first, which never raises the quorum. With an even number, the
- * promotion leaves the quorum as it is, and comes first. The promotion also comes first if the old voter runs, because
- * the shard would be weaker without that voter.
+ * on the new member. So the lost voter is removed first, which never raises the quorum. With an even number of voters
+ * and witnesses, the promotion does not change the quorum, so the promotion comes first. The promotion also comes first
+ * if the old voter is running, because the shard would be weaker without that voter.
  *
  * The order is decided again in every pass, whatever the order of the recorded steps. The old voter may die or return
  * during the transfer, and masters of versions 0.1 and 0.2 always record the promotion first.
@@ -24,7 +24,10 @@ export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolea
   return (voters.length + witnesses.length) % 2 === 1;
 }
 
-/** Returns the step to take now, which may differ from the recorded step `current`, or what the operation waits for. */
+/**
+ * Returns either the step to take now, or what the operation waits for. The step to take may differ from the recorded
+ * step, `current`.
+ */
 export function stepToTake(
   ctx: PlanContext,
   facts: ShardFacts,
@@ -55,7 +58,7 @@ export function stepToTake(
 /**
  * True if the old voter contributes nothing to the quorum; undefined if that is not known yet. The voter has to leave
  * anyway, so there is no need to wait until its host is Down. Instead the leader's report decides, once the leader has
- * had enough time to notice a silence and to report it.
+ * had enough time to notice and report that the voter is silent.
  */
 function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
   if (old.lost) return true;
@@ -68,8 +71,8 @@ function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFact
   const hasWaited = timers.hasLasted("unheard", 2 * memberSilentMs, leader?.info.term);
   const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
   if (progress !== undefined && progress.silentMs > memberSilentMs) return hasWaited || undefined;
-  // A leader can reset its measurement of the silence without hearing from the voter, for example after its own process
-  // has stalled. So a short reported silence proves nothing until the leader has again had time to notice a long
+  // A leader can reset the voter's `silentMs` without hearing from the voter, for example after the leader's own
+  // process has stalled. So a low `silentMs` proves nothing until the leader has again had time to notice a long
   // silence.
   return timers.hasLasted("heardByLeader", 2 * memberSilentMs, leader?.info.term) ? false : undefined;
 }

@@ -12,8 +12,9 @@ import type { PlanView } from "../types.js";
 export interface ReplicaAddition {
   readonly operation: Operation;
   readonly to: HostId;
-  /** The time since the operation began, and the time since it ended. `endedMs` is 0 while it is open. */
+  /** The time since the operation began. */
   readonly ageMs: number;
+  /** The time since the operation ended, or 0 while the operation is open. */
   readonly endedMs: number;
 }
 
@@ -24,7 +25,7 @@ interface Stream extends SnapshotTransferProgress {
   readonly to: HostId;
 }
 
-/** The speed of a finished transfer. Its duration includes the other steps of its operation. */
+/** The speed of a finished transfer. The measured duration includes the other steps of the transfer's operation. */
 interface Sample {
   readonly to: HostId;
   readonly tookMs: number;
@@ -32,11 +33,11 @@ interface Sample {
 }
 
 /**
- * A finished transfer counts as evidence of its host's speed for this many times `downMs`, because the speed changes
- * with the load.
+ * How long a finished transfer counts as evidence of its host's speed, as a multiple of `downMs`. The evidence expires
+ * because the speed changes with the load.
  */
 const SAMPLE_AGE = 6;
-/** After the first failed transfer to a host, that host is avoided as a target for this many times `downMs`. */
+/** How long a host is avoided as a target after the first failed transfer to it, as a multiple of `downMs`. */
 const AVOIDED_FIRST = 4;
 
 /** A summary of the recent and open operations that add a replica, and of what they show about their target hosts. */
