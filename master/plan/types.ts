@@ -18,7 +18,7 @@ export interface PlanConfig {
   /** A member is not live if its leader has not heard from it for longer than this. */
   readonly memberSilentMs: number;
   /**
-   * Delay before a step of an operation is retried, if it has had no effect. Doubles with each attempt, up to
+   * Delay before an operation retries a step that has had no effect. The delay doubles with each attempt, up to
    * `retryMaxMs`.
    */
   readonly retryMs: number;
@@ -30,23 +30,24 @@ export interface PlanConfig {
    * (repair/progress.ts).
    */
   readonly progressMs: number;
-  /** A catch-up whose position does not change at all for this long fails, even if no other host is free. */
+  /** A catch-up fails if its position does not change at all for this long, even if no other host is free. */
   readonly catchUpStallMs: number;
   readonly requestTtlMs: number;
-  /** Maximum number of concurrent leadership transfers: in the deployment, and away from one host. */
+  /** Maximum number of concurrent leadership transfers in the deployment. */
   readonly transfersMax: number;
+  /** Maximum number of concurrent leadership transfers away from one host. */
   readonly transfersPerHostMax: number;
-  /** Maximum number of concurrent moves for balance or better placement: in the deployment, and from or to one host. */
+  /** Maximum number of concurrent moves in the deployment, for balance or better placement. */
   readonly movesMax: number;
+  /** Maximum number of concurrent moves from or to one host, for balance or better placement. */
   readonly movesPerHostMax: number;
   /** All hosts must have been healthy for this long before anything is moved for balance. */
   readonly calmMs: number;
   /** After a move or a leadership transfer for balance, a shard is not balanced again for this long. */
   readonly coolMs: number;
-  /**
-   * A host that is slow for `slowMs` loses its leaders. After `slowWellMs` at normal speed it can get leaders again.
-   */
+  /** A host that is slow for this long loses its leaders. */
   readonly slowMs: number;
+  /** A host that was slow can get leaders again after it has run at normal speed for this long. */
   readonly slowWellMs: number;
   /** A host's process counts as cold (not yet optimized) for this long after its start. See `PlanContext.isCold`. */
   readonly coldMs: number;
@@ -99,8 +100,9 @@ export interface PlanView {
   readonly detector: DetectorView;
   readonly reports: ReportView;
   readonly config: PlanConfig;
-  /** The fencing token of this master: the lineage of shard 0, and the Raft term in which this master leads it. */
+  /** The lineage of shard 0. Together with `masterTerm`, it is the fencing token of this master. */
   readonly masterLineage: number;
+  /** The Raft term in which this master leads shard 0. */
   readonly masterTerm: Term;
   readonly memory: PlanMemory;
   /**
@@ -108,8 +110,8 @@ export interface PlanView {
    */
   readonly shardsToCheck?: readonly ShardId[] | undefined;
   /**
-   * The shards that were only waiting in the last plan (`Plan.waiting`). `shardsToCheck` leaves these shards out, so
-   * this field must be passed whenever `shardsToCheck` is.
+   * The shards for which the last plan could do nothing but wait (`Plan.waiting`). `shardsToCheck` leaves these shards
+   * out, so this field must be passed whenever `shardsToCheck` is.
    */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard> | undefined;
   /**
@@ -120,27 +122,26 @@ export interface PlanView {
   /** Wall-clock time at which the current window for balancing ends. Infinity: balancing is always allowed. */
   readonly balanceUntilMs: number;
   /**
-   * The error replies from hosts, by request id. They only explain a status. A host's reply never proves that a step of
-   * an operation is done.
+   * The error replies from hosts, by request id. They are used only to explain a status. A host's reply never proves
+   * that a step of an operation is done.
    */
   readonly refusals: ReadonlyMap<string, HostResult>;
-  /** For each shard, the replica that an operator has asked to become its leader. Default: none. */
+  /** For each shard, the replica that an operator has requested as the shard's leader. Default: none. */
   readonly requestedLeaders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
   /**
-   * For each shard in recovery, the hosts whose replicas an operator has chosen to abandon although they still run.
-   * Only the master that received the request knows them, so the next leading master cancels such a recovery. Default:
-   * none.
+   * For each shard in recovery, the hosts whose replicas are still running, but are abandoned by an operator's choice.
+   * Only the master that received the operator's request knows these hosts, so the next leading master cancels such a
+   * recovery. Default: none.
    */
   readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerModuleResult | undefined;
   /**
-   * The shards whose voters are not spread well enough, each with the label that too many of them share (see
+   * The shards whose voters are not spread well enough, each with the label that too many of its voters share (see
    * `VoterSpreadTracker.crowded`). Default: none.
    */
   readonly crowded?: ReadonlyMap<ShardId, string> | undefined;
   /**
-   * If the hosts' clocks have jumped and the time that objects see has not followed yet, the size of that jump. Default
-   * 0.
+   * The size of a jump of the hosts' clocks, if the time that objects see has not followed that jump yet. Default 0.
    */
   readonly clockStepMs?: number | undefined;
   /** True while this master is making a backup, during which no split may begin. Default false. */
@@ -171,7 +172,7 @@ export type ShardHealth =
   | "degraded"
   /** No leader is known at the moment. The shard may recover by itself. */
   | "noLeader"
-  /** Fewer voters are live or restartable than a quorum needs. Only an operator may accept the loss of writes. */
+  /** Too few voters are live or restartable to form a quorum. Only an operator may accept the loss of writes. */
   | "quorumLost"
   /** A new replica is needed, but no host can take it. */
   | "unplaceable"
@@ -202,7 +203,7 @@ export interface ShardStatus {
   readonly margin: number;
   /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
-  /** Why steps are not taken although they may be wanted, and the findings that explain it. */
+  /** The reasons why the planner does not take steps that may be wanted, with explanatory notes (findings). */
   readonly waits: readonly Wait[];
   /** One line for each replica that is stalled, slow or stuck. They are part of `waits`, too. */
   readonly troubles?: readonly string[];
@@ -212,7 +213,10 @@ export interface ShardStatus {
   readonly lag?: string;
   /** Set if the leadership must move because the leader's host is cut off from NATS (repair/cut-off-leaders.ts). */
   readonly apiTransfer?: ApiLeaderTransfer | undefined;
-  /** Set if the shard needs another replica, and the hosts that could take it lack these resources. */
+  /**
+   * Set if the shard needs another replica, but the hosts that could take the replica lack resources. Lists those
+   * resources.
+   */
   readonly lacks?: readonly ResourceName[];
 }
 
@@ -255,11 +259,9 @@ export interface Plan {
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
-  /**
-   * The number of shards that are not healthy. `unavailableShards` counts those of them that serve no requests (see
-   * `ShardStatus.unavailable`).
-   */
+  /** The number of shards that are not healthy. */
   readonly unhealthyShards: number;
+  /** The number of unhealthy shards that serve no requests (see `ShardStatus.unavailable`). */
   readonly unavailableShards: number;
   /**
    * Shards that were checked and must be checked again in the next pass. All others stay as they are until one of their
@@ -272,8 +274,9 @@ export interface Plan {
    */
   readonly waiting?: ReadonlyMap<ShardId, WaitingShard>;
   /**
-   * `shards` is the number of existing shards, and `led` counts those that have a leader in a current report, or whose
-   * leader's report is not worth waiting for (shard-checks.ts). Both are passed to `FailureDetector.onCoverage`.
+   * `shards` is the number of existing shards. A shard counts towards `led` if a current report shows its leader, or if
+   * its leader's report is not worth waiting for (shard-checks.ts). Both numbers are passed to
+   * `FailureDetector.onCoverage`.
    */
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;

@@ -35,8 +35,8 @@ export type Certainty = "confirmed" | "presumed" | "lost";
  */
 export interface ShardVerdict {
   /**
-   * The leader is "confirmed" if a current report shows it, and it has the membership that the masters have recorded
-   * (`ShardRecord.confirmed`). Only a confirmed leader is asked to make a change.
+   * The leader is "confirmed" if a current report shows it, and the leader's membership is the one that the masters
+   * have recorded (`ShardRecord.confirmed`). Only a confirmed leader is asked to make a change.
    */
   readonly leader: Certainty;
   /** The host of a presumed leader whose own report is missing. */
@@ -48,8 +48,8 @@ export interface ShardVerdict {
    */
   readonly refusal: string;
   /**
-   * A label, such as `zone`, over which the voters are badly spread: more of them share one value of it than is
-   * necessary. Empty if they are well spread.
+   * A label, such as `zone`, over which the voters are badly spread: more voters than necessary have the same value for
+   * this label. Empty if the voters are well spread.
    */
   readonly crowdedLabel: string;
 }
@@ -62,7 +62,7 @@ interface Member {
 }
 type Placed = Pick<Member, "replicaId" | "hostId">;
 
-/** The parts of `ShardFacts` from which its verdict follows. */
+/** The parts of `ShardFacts` from which a shard's verdict follows. */
 interface Evidence {
   readonly shard: ShardRecord;
   readonly leader: LeaderClaim | undefined;
@@ -88,8 +88,8 @@ export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
 }
 
 /**
- * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if full
- * hosts leave too few voters and witnesses that can store entries for a quorum.
+ * Returns why the shard refuses writes, or "" if it accepts them. A shard refuses writes if its leader does, or if so
+ * many hosts are full that the voters and witnesses that can still store entries are not a quorum.
  */
 function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leaderHostId: HostId): string {
   const rowOn = (hostId: HostId): ClusterInfo | undefined => {
@@ -117,9 +117,9 @@ function refusalOf(ctx: PlanContext, { shard, members, quorum }: Evidence, leade
 }
 
 /**
- * Infers whether a replica refuses writes, for a host of an older version that only reports whether its disk or heap is
- * full. With these versions, a full heap on any member except a witness makes a `kv` or in-memory object shard refuse
- * all writes except deletions.
+ * Infers whether a replica refuses writes when its host runs an older version. Such a host reports only whether its
+ * disk or heap is full. With these versions, a `kv` or in-memory object shard refuses all writes except deletions if
+ * any member other than a witness has a full heap.
  */
 function guessedRefusal(
   { fullHosts }: PlanContext,
@@ -135,8 +135,9 @@ function guessedRefusal(
 }
 
 /**
- * True if a current report shows a leader, or a leader is presumed although no current report of its own host shows it
- * (`unheardLeader`). This check is cheaper than assessing the shard's quorum, writes and spread as well.
+ * True if a current report shows a leader. Also true if a leader is only presumed, without a current report from its
+ * host that shows it (`unheardLeader`). This check is cheaper than assessing the shard's quorum, writes and spread as
+ * well.
  */
 export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
@@ -172,8 +173,8 @@ export function isFollowedByReportingVoter(
 }
 
 /**
- * Returns the host of the shard's leader, if there is evidence that the leader runs although no current report of its
- * own host says so.
+ * Returns the host of the shard's leader, if there is evidence that the leader runs although no current report from
+ * that host says so.
  */
 function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined {
   for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
@@ -185,12 +186,12 @@ function unheardLeader(ctx: PlanContext, shard: ShardRecord): HostId | undefined
 }
 
 /**
- * Finds a leader that was elected so recently that its own host's last report does not show it as the leader, and
- * returns that host. The evidence is that the member with the highest term follows this leader.
+ * Returns the host of a newly elected leader, when that host's last report is too old to show the replica as the
+ * leader. The evidence is that the member with the highest term follows this leader.
  *
  * A report can also be sent in the middle of a leader transfer: the old leader already has the next term, but knows no
- * leader yet. The old leader still counts as the leader while another member's report names it, unless the old leader
- * reports that it is waiting for votes.
+ * leader yet. The old leader still counts as the leader while another member reports it as the leader, unless the old
+ * leader reports that it is waiting for votes.
  */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.current.replicasOf(shardId).flatMap(({ info }) => (info?.fault === "" && !info.pending ? info : []));

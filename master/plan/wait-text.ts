@@ -44,7 +44,7 @@ function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value:
   };
 }
 
-/** Describes a list of reasons why the planner waits, as one string in which semicolons separate them. */
+/** Returns one string that describes the reasons why the planner waits, separated by semicolons. */
 export function waitsText(waits: readonly Wait[]): string {
   // If a replica is receiving its data, leave out the wait which says that it lags. Such a replica always lags, and the
   // wait about the transfer already says by how much.
@@ -231,7 +231,7 @@ function roughly(ms: number): string {
   return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
 }
 
-/** Describes for how many of a new shard's voters a host was found, and why the others have none. */
+/** Describes how many of a new shard's voters have a host, and why no host was found for the other voters. */
 export function shortageText({ placed, voters, waits }: HostShortage): string {
   return `${placed} of ${pluralize(voters, "voter")} placed; ${waitsText(waits)}`;
 }

@@ -58,7 +58,8 @@ export type GrowthWait = Case<"growth", { keyspace: string; reason: string; obst
 export type ShardHoldWait = Case<"held", { reason: string }>;
 /**
  * A wait because a membership change would endanger the quorum. If a repair cannot open an operation for this reason,
- * `blocked` says what that operation would do. Otherwise it is undefined, for example for a step of an open operation.
+ * `blocked` says what that operation would do. In all other cases `blocked` is undefined, for example for a step of an
+ * open operation.
  */
 export type QuorumGuardWait = Case<
   "quorumGuard",
@@ -96,7 +97,7 @@ type OperationWait =
   | Case<"newcomerBehind", { replicaId: ReplicaId }>
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>
-  /** `isHopeless` is true if so many initial members cannot start that the others are no quorum. */
+  /** `isHopeless` is true if the initial members that can still start are too few for a quorum. */
   | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
   | Case<"lossUnproven", { evidence: string }>
   | Case<"splitPrepare", { awaits: AwaitedSplitStep }>
@@ -117,7 +118,7 @@ export function createFindingNote(about: Finding["about"], text: string): Wait {
   return { kind: "finding", about, text };
 }
 
-/** Why a host cannot take a replica. Two obstacles are the same if `kind` and `name` are. */
+/** Why a host cannot take a replica. Two obstacles are the same if they have the same `kind` and `name`. */
 export type HostObstacle =
   | Case<"taken" | "notAdmitted" | "draining" | "tooOld" | "otherDataSet" | "notCovered", { name?: never }>
   | Case<"busy" | "filling" | "clearing", { name?: never }>
@@ -131,7 +132,10 @@ export interface HostRejectionCount {
   readonly hosts: number;
 }
 
-/** Describes a new shard for which there are too few hosts: only `placed` of its `voters` have got one. */
+/**
+ * Describes a new shard for which there are too few hosts: the shard needs `voters` voters, but only `placed` of them
+ * have a host.
+ */
 export interface HostShortage {
   readonly placed: number;
   readonly voters: number;

@@ -1,4 +1,4 @@
-/** Names the hosts that keep failing although they report, for `status`, the dashboard and the metrics. */
+/** Names the hosts that keep failing although they send reports. Used by `status`, the dashboard and the metrics. */
 import { explainFailedTargetHosts, type PlanView } from "../plan/index.js";
 
 const NAMED_MAX = 5;
@@ -7,7 +7,7 @@ const NAMED_MAX = 5;
 export interface HostFaults {
   /** Number of hosts whose replicas are replaced because they keep failing. */
   readonly failing: number;
-  /** Number of hosts that are avoided because an operation that adds a replica to them has recently failed. */
+  /** Number of hosts that are avoided because a recent operation failed to add a replica to them. */
   readonly badTargets: number;
   readonly lines: string[];
 }

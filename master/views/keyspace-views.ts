@@ -41,11 +41,9 @@ export interface KeyspaceObjectStats extends KeyspaceSummary {
   /** The methods that have failing tasks, sorted by their counts, the highest first. */
   readonly failingMethods: readonly (MethodName & FailingCounts)[];
   readonly methods: readonly MethodRunStats[];
-  /**
-   * `slowest` is the report with the longest-waiting task, and `fullest` the report of the shard that is closest to one
-   * of its capacity limits.
-   */
+  /** The report with the longest-waiting task. */
   readonly slowest: KeyspaceReport | undefined;
+  /** The report of the shard that is closest to one of its capacity limits. */
   readonly fullest: KeyspaceReport | undefined;
 }
 
@@ -163,7 +161,8 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
 
 /**
  * Describes a shard whose time is `ms` ahead of the hosts' clocks, and what to do about it. `clockStepMs` is a forward
- * jump of the clocks that the masters have not followed yet. Once they follow it, the shard is that much less ahead.
+ * jump of the clocks that the masters have not followed yet. Once the masters follow the jump, the shard is ahead by
+ * `clockStepMs` less.
  */
 export function shardTimeAheadText(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },

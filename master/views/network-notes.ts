@@ -1,7 +1,7 @@
 /**
- * Produces the notes in `status` about the network. They name hosts whose round-trip time is too long for the Raft tick
- * (`rttMs`), which determines the election timeout. They also name hosts that report to the masters although the Raft
- * messages of their shards do not arrive.
+ * Produces the notes in `status` about the network. The notes name hosts whose round-trip time is too long for the Raft
+ * tick (`rttMs`), which determines the election timeout. The notes also name hosts whose reports reach the masters, but
+ * whose shards' Raft messages do not arrive.
  */
 import type { HostView } from "../detect/index.js";
 

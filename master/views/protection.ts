@@ -13,18 +13,19 @@ import { findReplacementHosts, type PlanView } from "../plan/index.js";
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/**
- * A backup needs attention when it is overdue by `OVERDUE_MS`, and a certificate when it expires within
- * `EXPIRING_DAYS`. The alerts in deploy/monitoring/alerts.yml use the same two limits.
- */
+/** A backup needs attention when it is overdue by this long. deploy/monitoring/alerts.yml uses the same limit. */
 const OVERDUE_MS = 6 * HOUR_MS;
+/**
+ * A certificate needs attention when it expires within this many days. deploy/monitoring/alerts.yml uses the same
+ * limit.
+ */
 const EXPIRING_DAYS = 21;
 const NAMED_MAX = 3;
 const NOTES_MAX = 10;
 
 /**
  * Returns the status of backups and certificates. `view` is undefined on a master that does not lead. Such a master
- * knows the backups, but only its own certificate.
+ * knows the backups, but it knows no certificate except its own.
  */
 export function backupAndCertificateStatus(master: Master, view: PlanView | undefined) {
   const { backups, certificates, options, replicaId } = master;
@@ -108,7 +109,7 @@ interface Holder {
   readonly holder: string;
   /** When the process's certificate expires; undefined if the process has not reported that. */
   readonly expiry: CertificateExpiry | undefined;
-  /** The process's warnings about files that it has refused to use, and about open ports. */
+  /** The warnings of this master or host about open ports, and about files that it has refused to use. */
   readonly warnings?: readonly string[] | undefined;
 }
 

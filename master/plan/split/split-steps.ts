@@ -5,9 +5,10 @@
  * retires. Each step follows from shard 0 and from what replicas report, so a new leading master continues where its
  * predecessor stopped.
  *
- * Invariants: a parent is told to thaw only after shard 0 has recorded the abort. Children are told to thaw, and a
- * parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a split must not
- * wait: it continues during a new leading master's warm-up, an outage, a hold and a pause of the scheduler.
+ * Invariants: a parent is told to thaw only after shard 0 has recorded that the split is aborted. Children are told to
+ * thaw, and a parent to retire, only after shard 0 has recorded the publication. A frozen shard serves nothing, so a
+ * split must not wait: it continues while a new leading master warms up, during an outage, while the shard is on hold,
+ * and while the scheduler is paused.
  */
 import type { HostAction, NewChild, SplitPhase } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -36,13 +37,13 @@ import type { AwaitedSplitStep, Wait } from "../waits.js";
 import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
 
 /**
- * Two timeouts, as fractions of the time limit of the whole split (`pauseMaxMs`). `SEAL_SHARE` limits the wait until
- * the parent has delivered its outgoing messages. `NON_VOTING_SHARE` limits the wait until the children's non-voting
- * members exist.
+ * How long a split waits for the parent to deliver its outgoing messages, as a fraction of the time limit of the whole
+ * split (`pauseMaxMs`).
  */
 const SEAL_SHARE = 1 / 3;
+/** How long a split waits for the children's non-voting members to exist, as a fraction of `pauseMaxMs`. */
 const NON_VOTING_SHARE = 1 / 10;
-/** A split does not wait for a member that its leader has not heard from for this long. */
+/** If the leader has not heard from a member for this long, a split does not wait for that member. */
 const SILENT_MS = 3_000;
 
 interface Running {
@@ -54,9 +55,9 @@ interface Running {
 }
 
 /**
- * True if a split of the shard is in progress. Also true if the shard's leader reports another split phase than shard 0
- * expects, which is "retired" after a completed split, and otherwise "open". If false, `continueSplit` has nothing to
- * do.
+ * True if a split of the shard is in progress. Also true if the shard's leader reports a split phase that shard 0 does
+ * not expect. Shard 0 expects "retired" after a completed split, and "open" in all other cases. If the result is false,
+ * `continueSplit` has nothing to do.
  */
 export function isInSplit({ view }: PlanContext, shardId: ShardId, leader: LeaderClaim | undefined): boolean {
   const split = view.db.splits.get(shardId);
@@ -156,8 +157,8 @@ function freeze({ ctx, shard, split, doing }: Running): OperationOutcome {
 /**
  * Asks the hosts to create the children's replicas, and publishes the split when they are ready, which hands the
  * parent's keys to the children. It waits for every voting member, and not only for a quorum. A member that was missing
- * at the publication would have to be replaced, and until then the child could not survive a failure that its parent
- * would survive.
+ * at the publication would have to be replaced. Until its replacement, the child could not survive a failure that its
+ * parent would survive.
  */
 function createChildren(running: Running): OperationOutcome {
   const { ctx, split, operation, doing } = running;
@@ -199,8 +200,8 @@ function missingReplicas({ view: { reports } }: PlanContext, { children }: Split
 
 /**
  * Builds the requests that create the children's replicas on one host. A single request creates both children from the
- * parent's data, except on a witness. A replica id must never start on another data set than the one that it was
- * assigned to. So a replica is left out if its host now has another data set.
+ * parent's data, except on a witness. Each replica id is assigned to one data set, and must never start on another. So
+ * a replica is left out if its host now has another data set.
  */
 function createRequests(running: Running, hostId: HostId): (PlannedAction | undefined)[] {
   const { ctx, shard, split, doing: text } = running;
@@ -223,8 +224,8 @@ function createRequests(running: Running, hostId: HostId): (PlannedAction | unde
 }
 
 /**
- * Chooses the hosts that first lead the two children. The host of the parent's leader gets the first child. Among the
- * other voters' hosts, the one that leads the fewest shards gets the second.
+ * Chooses the hosts of the two children's initial leaders. The host of the parent's leader leads the first child. Among
+ * the other voters' hosts, the host with the fewest leaders leads the second child.
  */
 function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   const voters = [...(shard.confirmed?.voters.values() ?? [])].filter(ctx.current.has);
@@ -268,7 +269,7 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
 
 /**
  * Thaws the parent after an aborted split, so that it serves calls again. The thaw is needed even if the shard was
- * never seen frozen, because it makes the shard refuse a freeze request that is still in flight.
+ * never seen frozen, because the thaw makes the shard refuse a freeze request that is still in flight.
  */
 function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): OperationOutcome {
   const { splitId } = split;

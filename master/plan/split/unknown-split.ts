@@ -1,7 +1,7 @@
 /**
  * Handles splits that shard 0 does not know, because shard 0 was restored from an older backup. The shards themselves
- * are then authoritative: a shard that was split (a retired parent) reports the ids of its children. The recovery of
- * the masters has adopted these children as ordinary shards.
+ * are then authoritative: a shard that was split (a retired parent) reports the ids of its children. When the masters
+ * were recovered, they adopted these children as ordinary shards.
  *
  * Invariant: the parent of such a split is thawed (allowed to serve calls again) only if none of its children can have
  * applied a command.
