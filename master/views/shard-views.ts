@@ -34,13 +34,13 @@ const STATES: Readonly<Record<ShardHealth, ShardState>> = {
   deleted: "tombstoned",
 };
 
-/** Values of Role in the proto files. */
+/** Maps each member role to its value in the `Role` enum of the proto files. */
 export const ROLES: Readonly<Record<Role, number>> = { voter: 1, nonVoting: 2, witness: 3 };
 
 interface ShardFilter {
   readonly unhealthyOnly: boolean;
   readonly hostId: HostId;
-  /** Empty matches every name. */
+  /** An empty string matches every shard name. */
   readonly name: string;
   readonly afterShardId: ShardId;
 }
@@ -52,8 +52,8 @@ const SHARDS_PER_PAGE = 500;
 const IDS_PER_PAGE = 10_000;
 
 /**
- * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page. It
- * is 0 on the last page.
+ * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page.
+ * `nextShardId` is 0 on the last page.
  */
 export function shardList({ view, plan }: LeaderState, filter: ShardFilter) {
   const { db } = view;
@@ -78,7 +78,7 @@ function isOn(shard: ShardRecord, hostId: HostId): boolean {
   return false;
 }
 
-/** The shard's status in the plan. Uses a binary search, as plans are sorted by id. */
+/** The shard's status in the plan. Uses a binary search, because a plan's shards are sorted by id. */
 function plannedOf({ shards }: Plan, shardId: ShardId): ShardStatus | undefined {
   let low = 0;
   let high = shards.length;
@@ -120,7 +120,7 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
 
 /**
  * Counts the shards that are not deleted. A shard that was split is "retired": its two new shards have its objects. A
- * retired shard is left out of the count, unless it is not healthy.
+ * retired shard is counted only if it is unhealthy.
  */
 export function liveShardCount(db: PlanView["db"], plan: Plan | undefined): number {
   const retired = [...db.splits.values()].filter(({ shardId }) => {
@@ -150,8 +150,8 @@ export function stallLines({ shards }: Plan): string[] {
 }
 
 /**
- * Collects the problems that the states of shards do not show: shards that refuse writes, have too many voters in one
- * failure domain, are large, or have a new replica that does not catch up.
+ * Collects the problems that a shard's state does not show. A shard may refuse writes, have too many voters in one
+ * failure domain, be large, or have a new replica that does not catch up.
  */
 export function shardFindings({ view, plan: { shards } }: LeaderState) {
   const { crowded = new Map() } = view;
@@ -282,7 +282,10 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, ref
   };
 }
 
-/** The shard's load as its leader reports it, with the reads of all replicas on hosts that still report. */
+/**
+ * Returns the shard's load as its leader reports it. The read rate, however, is the sum over all replicas whose hosts
+ * still report.
+ */
 export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined {
   const current = new CurrentReports(view);
   const led = current.leaderOf(shardId)?.info.load;

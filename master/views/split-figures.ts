@@ -21,8 +21,8 @@ export function collectSplitMetrics(view: PlanView | undefined) {
 }
 
 /**
- * Returns the number of consecutive failed splits of the keyspace. It is 0 once an operator has ended the attempts, by
- * asking for no more shards than the keyspace already has.
+ * Returns the number of consecutive failed splits of the keyspace. Returns 0 once an operator has stopped further
+ * splits, by requesting at most as many shards as the keyspace already has.
  */
 function failuresOf(keyspace: KeyspaceRecord): number {
   const { wanted, failures } = growthSettingsOf(keyspace);

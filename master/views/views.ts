@@ -51,7 +51,9 @@ interface StatusContext {
   readonly why: string;
 }
 
-/** Builds a master's reply to the status request. The figures about hosts and shard health need a leading master. */
+/**
+ * Builds a master's reply to the status request. Only a leading master has the figures about hosts and shard health.
+ */
 export function statusOf(master: Master, version: string, { leading, counts, capacity, why }: StatusContext) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
   const { replicaId } = master;
@@ -73,7 +75,7 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
     shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
-    // Without its connection to the bus (NATS), a leader checks no shard, so the health of the shards is unknown.
+    // Without its connection to the bus (NATS), the leading master checks no shard, so shard health is unknown.
     shardsUnknown: leading?.plan.open === undefined,
     ...(leading && shardFindings(leading)),
     stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
@@ -98,8 +100,8 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
 
 const FIRST_START = "if those have never run, start a majority of the masters with --assume-new";
 /**
- * The `--assume-new` hint is shown only after this uptime. Masters never start at exactly the same moment, and the flag
- * skips a safety check, so a normal start must not suggest it.
+ * The `--assume-new` hint is shown only after the master has run for this long. Masters never start at exactly the same
+ * moment, and the flag skips a safety check, so a normal start must not suggest it.
  */
 const FIRST_START_HINT_MS = 30_000;
 
@@ -155,7 +157,8 @@ export function hostList(view: PlanView) {
 }
 
 /**
- * Converts host records for a reply. It uses a host's record in `view` if there is one, because `hosts` may be older.
+ * Converts host records for a reply. If `view` has a record of a host, that record is used, because the record in
+ * `hosts` may be older.
  */
 export function toHostMessages(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
@@ -190,8 +193,8 @@ function drainRemainingMs(view: PlanView, { drainingAtMs, drainingFrom }: HostRe
 const NOT_HEARD = { load: undefined, version: "", featureLevel: 0, uptimeMs: 0 };
 
 /**
- * Corrects the last reported load of a silent host, which is outdated: other hosts lead its shards now, and its
- * replicas are being replaced.
+ * Corrects the last reported load of a silent host. That load is outdated: other hosts lead the host's shards now, and
+ * its replicas are being replaced.
  */
 function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLoad {
   return { ...load, replicas: members, leaders: 0, writesPerSecond: 0 };
@@ -199,8 +202,8 @@ function silentLoad({ overload: _, ...load }: HostLoad, members: number): HostLo
 
 /**
  * Removes the leaders of retired shards from a host's leader count. A shard is retired once it has been split, and then
- * only forwards calls. Balancing does not count these leaders, so with them the counts in the host list would look
- * uneven.
+ * only forwards calls. Balancing does not count these leaders, so the host list would look uneven if its counts
+ * included them.
  */
 function withoutRetired(load: HostLoad, retiredLeaders: number): HostLoad {
   return { ...load, leaders: Math.max(0, load.leaders - retiredLeaders) };
@@ -315,7 +318,7 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
   };
 }
 
-/** Returns why the operation's current step waits according to the latest plan, or why the operation ended. */
+/** Returns the latest plan's reason why the operation's current step waits, or the reason why the operation ended. */
 export function operationDetailText(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);

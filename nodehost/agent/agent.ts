@@ -19,8 +19,8 @@ export interface AgentOptions {
   /** Creates the current report. */
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
   /**
-   * The current report row of one replica; undefined if it does not run. Without this function, the masters learn of a
-   * finished snapshot transfer only from the next regular report.
+   * Returns the current report row of one replica, or undefined if the replica does not run. Without this function, the
+   * masters learn of a finished snapshot transfer only from the next regular report.
    */
   readonly rowOf?: (shardId: ShardId) => ClusterInfo | undefined;
   /** Called when the masters have answered a report. */
@@ -29,12 +29,12 @@ export interface AgentOptions {
 
 /**
  * Time between reports while a new replica has no leader yet. This faster rate lasts at most one report interval after
- * the last `poke`, which a request of the masters causes, for example. It also applies while the host is connecting to
- * a new peer.
+ * the last call of `poke`. For example, a request of the masters causes such a call. The faster rate also applies while
+ * the host is connecting to a new peer.
  */
 const STARTING_MS = 200;
 /**
- * The polling interval for snapshot transfers that this host sends or receives, and the most transfers that it polls.
+ * Every `pollMs`, this host polls the snapshot transfers that it sends or receives. It polls at most `max` transfers.
  */
 const TRANSFERS = { pollMs: 100, max: 16 };
 /**
@@ -76,7 +76,7 @@ export class MasterAgent {
     if (this.#stopping) return;
     const { env, reportIntervalMs } = this.#options;
     this.#timer?.cancel();
-    // Random ± 10 %, so that not all hosts report at the same time.
+    // Vary the delay randomly by ± 10 %, so that the hosts do not all report at the same time.
     const delayMs = reportIntervalMs * (0.9 + env.random.next() * 0.2);
     this.#timer = env.timers.after(delayMs, () => {
       this.schedule();
@@ -164,7 +164,7 @@ export class MasterAgent {
 
   /**
    * Reports again soon while the masters wait for one of two events: the first leader of a new shard, or the result of
-   * connecting to a new peer. Neither event is the end of a request of the masters, so no request triggers an early
+   * connecting to a new peer. No request of the masters finishes with either event, so no request triggers an early
    * report at that moment.
    */
   #reportAgainIfStarting({ clusterInfo, contacts = [] }: NodeHostInfo): void {
@@ -200,8 +200,8 @@ export class MasterAgent {
   }
 
   /**
-   * Starts the queued requests of the masters without waiting for them. A request may take longer than the masters wait
-   * for the next report, so it must not delay that report.
+   * Starts the queued requests of the masters without waiting for them. A request must not delay the next report,
+   * because the request may take longer than the masters are willing to wait for that report.
    */
   #handle(): void {
     const { client, env } = this.#options;

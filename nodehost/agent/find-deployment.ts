@@ -34,8 +34,8 @@ export async function findDeployment(
   const masters = connectMasters(link, options);
   const client = masters.createAsker(hostToBe(hostId));
   const endMs = env.now() + TIMEOUT_MS;
-  // This sleep only keeps the process alive. While NATS cannot be reached, nothing else does: the timers of an Env do
-  // not, and no port is open yet.
+  // The only purpose of this sleep is to keep the process alive while NATS cannot be reached. The timers of an Env do
+  // not keep a process alive, and no port is open yet.
   const keepAlive = new AbortController();
   if (masters.url !== "") void sleep(2 * TIMEOUT_MS, keepAlive.signal);
   try {

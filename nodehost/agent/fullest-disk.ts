@@ -1,6 +1,6 @@
 /**
- * Measures the free disk space for the host's reports. Of the data disk and the log disk, the one with fewer free bytes
- * is reported.
+ * Measures the free disk space for the host's reports. The host reports either its data disk or its log disk, whichever
+ * has fewer free bytes.
  */
 import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";

@@ -19,11 +19,11 @@ export type ProposalLatencySource = () => { readonly count: number; readonly sum
 const SAMPLE_MS = 500;
 /** Weight of the newest sample in the moving averages. A change shows after about ten samples. */
 const WEIGHT = 0.1;
-/** Without a write for this many samples, the measured latency is discarded. */
+/** The measured latency is discarded after this many consecutive samples without a write. */
 const FORGET_SAMPLES = 120;
 /**
- * Minimum time over which `writesPerSecond` is measured. Shorter intervals are inaccurate, and would otherwise occur
- * when an extra report is requested between two regular reports.
+ * Minimum time over which `writesPerSecond` is measured. Shorter intervals are inaccurate. Without this minimum, they
+ * would occur when an extra report is requested between two regular reports.
  */
 const RATE_MS_MIN = 1_000;
 

@@ -8,7 +8,7 @@ import type { ReplicaKey } from "../logdb/port.js";
 
 const MACHINES_PER_REFRESH = 8;
 
-/** A cache of the sizes that the on-disk state machines of this host have on disk. */
+/** Caches how much disk space each on-disk state machine of this host uses. */
 export class StateMachineSizeCache {
   readonly #directories: Pick<StateMachineDirectories, "sizeBytes">;
   /** The cached size of each state machine. The order of the map is the order in which `refresh` reads them next. */
@@ -27,8 +27,8 @@ export class StateMachineSizeCache {
   }
 
   /**
-   * Updates the few oldest sizes in the cache from the disk. A state machine whose size cannot be read is dropped from
-   * the cache until `of` asks for it again.
+   * Reads the few least recently updated sizes from the disk again. A state machine whose size cannot be read is
+   * dropped from the cache until `of` asks for it again.
    */
   async refresh(): Promise<void> {
     for (const [name, { key }] of [...this.#sizes].slice(0, MACHINES_PER_REFRESH)) {

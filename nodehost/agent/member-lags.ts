@@ -16,8 +16,8 @@ interface Mark {
 /** Measures for how long each member has been behind its leader on this host, by comparing successive reports. */
 export class ReplicationLagTracker {
   /**
-   * For each member, the commit index and time from which its lag is counted, by shard, term and replica id. Contains
-   * only members that were behind at the last report.
+   * For each member, the commit index and time from which its lag is counted. The key consists of shard, term and
+   * replica id. The map contains only members that were behind at the last report.
    */
   #marks = new Map<string, Mark>();
 

@@ -1,5 +1,5 @@
 /**
- * The default master client. It sends each report as a NATS request, and the leading master's reply contains its
+ * The default master client. It sends each report as a NATS request, and the reply contains the leading master's
  * requests for the host. Masters also publish such requests to the host's own subject. All messages are idempotent and
  * delivered at least once, so a lost message costs one report interval.
  */
@@ -54,9 +54,9 @@ export interface NatsMasterClientOptions {
 
 /**
  * After this many reports without a reply, the host asks the leading master whether it needs a full report instead of
- * only the changes. The answer may arrive at any later time, and the host sends a full report only if it is yes. The
- * host asks first because replies may be missing due to overloaded masters, which must not get a full report from every
- * host then.
+ * only the changes. The answer may arrive at any later time, and the host sends a full report only if the answer is
+ * yes. The host asks first, because the replies may be missing due to an overload of the masters. Overloaded masters
+ * must not get a full report from every host.
  */
 const ASK_AFTER_FAILURES = 4;
 
@@ -78,7 +78,7 @@ export class NatsMasterClient implements IMasterClient {
   readonly #deltas: ReportDeltaBuilder;
   /** Number of reports without a reply since the last reply. */
   #failures = 0;
-  /** The leading master has asked for a full report. */
+  /** True if the leading master has asked for a full report. */
   #isAsked = false;
   /** The NATS subject on which the replies to `#askWhoLeads` arrive. Empty until that method is first called. */
   #leaderSubject = "";
@@ -137,8 +137,8 @@ export class NatsMasterClient implements IMasterClient {
     const { bus, env } = this.#options;
     const search = new NatsServerSwitcher(bus, env, "the masters");
     const timer = env.timers.every(SILENCE_TICK_MS, () => {
-      // The masters' silence counts while the bus is connected. It also counts while the NATS server refuses a
-      // subscription, because switching to another server may help then.
+      // The masters' silence is measured while the bus is connected. It is also measured while the NATS server refuses
+      // a subscription, because switching to another server may help then.
       const { connected, lostSubscription } = bus.status();
       this.#silentMs = connected || lostSubscription !== undefined ? this.#silentMs + SILENCE_TICK_MS : 0;
       search.poll(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
@@ -157,8 +157,8 @@ export class NatsMasterClient implements IMasterClient {
   }
 
   /**
-   * Sends the changes since the last report, or a full report. If the master has missed changes and asks for them,
-   * sends these immediately.
+   * Sends the changes since the last report, or a full report. If the master has missed changes and asks for them, this
+   * method sends the missed changes immediately.
    */
   async sendNodeHostInfo(_url: string, info: NodeHostInfo, options?: CallOptions): Promise<void> {
     const timeoutMs = timeoutOf(options);
@@ -250,8 +250,8 @@ export class NatsMasterClient implements IMasterClient {
   }
 
   /**
-   * Handles a registry update from the masters. The host gets the addresses of all other hosts, which replicas need to
-   * find each other, and the whole update, which it serves to clients.
+   * Handles a registry update from the masters. The host gets the addresses of all other hosts, because replicas need
+   * them to find each other. The host also gets the whole update, and serves it to clients.
    */
   #learn(payload: Uint8Array): void {
     const { host } = this.#options;

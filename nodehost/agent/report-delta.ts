@@ -13,17 +13,17 @@ import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../share
 import { bucketOf, REPORT_BUCKETS, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 
 /**
- * How often a member that stays silent is reported again. At first, that happens whenever its silence has grown by
- * `intervals` report intervals, which is less than the time between two regular reports. Once it has been silent for
- * `longIntervals` report intervals, the masters no longer count it as live. It is then enough to report whenever the
- * silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
+ * How often a member that stays silent is reported again. At first, the member is reported whenever its silence has
+ * grown by `intervals` report intervals. That is less than the time between two regular reports. Once the member has
+ * been silent for `longIntervals` report intervals, the masters no longer count it as live. It is then enough to report
+ * whenever the silence has grown by the fraction `longShare`, for example from 40 s to 50 s.
  */
 const SILENCE_STEP = { intervals: 0.8, longIntervals: 4, longShare: 1 / 4 };
 
 /** The last row that was sent for a shard, in its form before `#shorten`. */
 interface Sent {
   row: ClusterInfo;
-  /** The number of the last report at which the host still had a row for the shard, whether or not the row was sent. */
+  /** The number of the last report for which the host had a row for this shard, even if the row was not sent. */
   seenIn: number;
 }
 
@@ -54,21 +54,24 @@ export class ReportDeltaBuilder {
   #turn = 0;
   readonly #asked = new Set<number>();
   /**
-   * The shards in whose row a field has changed that the report's checksums do not cover. The masters would not notice
-   * if that report were lost, so these rows are sent again until a master has replied.
+   * The shards whose rows have a change that the report's checksums do not cover. The masters would not notice if the
+   * report with that change were lost, so these rows are sent again until a master has replied.
    */
   readonly #unconfirmed = new Set<ShardId>();
 
   /**
-   * `shorten` converts a row to the form in which it is sent. Most rows are not sent, so to save work it is applied
-   * only after the rows have been selected.
+   * `shorten` converts a row to the form in which it is sent. Most rows are not sent, so to save work, `shorten` is
+   * applied only after the rows have been selected.
    */
   constructor(reportIntervalMs: number, shorten = (row: ClusterInfo): ClusterInfo => row) {
     this.#shorten = shorten;
     this.#heardMs = reportIntervalMs;
   }
 
-  /** Returns the full report to send. Later deltas build on it: each has the changes since the previous report. */
+  /**
+   * Returns the full report to send. Later deltas build on this report: each delta has the changes since the previous
+   * report.
+   */
   whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();
@@ -176,8 +179,8 @@ export class ReportDeltaBuilder {
   }
 
   /**
-   * Builds the `info` of a delta, a report that contains only changes. It includes the list of stored replicas only if
-   * that list has changed.
+   * Builds the `info` of a delta (a report that contains only changes). The `info` includes the list of stored replicas
+   * only if that list has changed.
    */
   #head(info: NodeHostInfo, clusterInfo: readonly ClusterInfo[]): NodeHostInfo {
     const before = this.#logSum;

@@ -1,7 +1,7 @@
 /**
- * Decides how often a host reports, and when it considers a peer silent. For each of the two durations, it takes the
- * shorter of the host's setting and the value derived from the masters' `downAfterMs`. Otherwise a healthy host with a
- * long report interval would seem to be down, and be replaced.
+ * Decides how often a host reports, and when it considers a peer silent. Each of these two durations is the host's
+ * setting or the value derived from the masters' `downAfterMs`, whichever is shorter. Without this limit, a healthy
+ * host with a long report interval would seem to be down, and be replaced.
  */
 import { deriveControlTiming } from "../../shared/config/timing.js";
 
@@ -21,7 +21,10 @@ export class ReportTiming {
     this.peerSilenceMs = peerSilenceMs;
   }
 
-  /** Adapts both times to the masters' `downAfterMs`. Returns true if the report interval has changed. */
+  /**
+   * Adapts `reportIntervalMs` and `peerSilenceMs` to the masters' `downAfterMs`. Returns true if the report interval
+   * has changed.
+   */
   learn(downAfterMs: number): boolean {
     const before = this.reportIntervalMs;
     const needed = deriveControlTiming(downAfterMs);

@@ -19,7 +19,10 @@ import type { DiskSpaceMeter } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";
 import type { ShardLoadMeter } from "./shard-loads.js";
 
-/** Adds the replica's load to its report row. A snapshot transfer of unknown size gets the shard's size as estimate. */
+/**
+ * Adds the replica's load to its report row. If the size of a snapshot transfer is unknown, the shard's size is used as
+ * an estimate.
+ */
 function withLoad(row: ClusterInfo, loads: Pick<ShardLoadMeter, "of">): ClusterInfo {
   const load = loads.of(row.shardId);
   if (load === undefined) return row;
@@ -61,8 +64,8 @@ export interface ReportContext {
   readonly sequence?: number;
   readonly stopping?: boolean;
   /**
-   * Returns the peers that do not respond. It is called right after the replicas are read, so that both describe the
-   * same moment. Default: no silent peers.
+   * Returns the peers that do not respond. It is called right after the replicas are read, so that the peers and the
+   * replicas are reported as of the same moment. Default: no silent peers.
    */
   readonly silentPeers?: () => NodeHostInfo["silentPeers"];
   /** Omits the state hashes of the replicas (see ShardInfoOptions). The masters do not use the hashes in reports. */

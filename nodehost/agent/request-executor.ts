@@ -1,6 +1,6 @@
 /**
  * Carries out requests of the masters. Each request has a fence, which names the host, data set and incarnation that
- * the request is meant for, and the lineage and term of the master that sent it.
+ * the request is meant for. The fence also has the lineage and term of the master that sent the request.
  *
  * Invariants: a request is refused if its fence is outdated, a request runs successfully at most once per requestId,
  * and requests for one shard run in order. The result of a request is only a hint: the masters rely on the next report.
@@ -48,8 +48,9 @@ export class RequestExecutor {
   readonly #done = new Map<string, HostResult>();
   readonly #running = new Map<string, Promise<HostResult>>();
   readonly #shards = new Map<ShardId, Promise<unknown>>();
-  /** The highest (lineage, term) of any master's request, and the highest one that is stored durably. */
+  /** The highest (lineage, term) of any master's request. */
   #fence: MasterFence = { lineage: 0, term: 0 };
+  /** The highest (lineage, term) that is stored durably. */
   #durableFence: MasterFence = { lineage: 0, term: 0 };
   #fenceWrite: Promise<void> = Promise.resolve();
 

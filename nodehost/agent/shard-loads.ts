@@ -1,11 +1,11 @@
 /**
- * Measures, for the host's reports, the load and size of each shard that this host leads, and the reads on its other
- * replicas. Once per measurement window (`WINDOW_MS`) it compares counters that the replicas keep anyway, so measuring
- * adds no cost to a command.
+ * Measures the load and size of each shard that this host leads, and the reads on the host's other replicas. The values
+ * go into the host's reports. Once per measurement window (`WINDOW_MS`), the meter compares counters that the replicas
+ * keep anyway, so measuring adds no cost to a command.
  *
  * Invariant: the load of a shard stays the same JavaScript object until one of its values has changed noticeably. Most
  * reports contain only the rows that have changed (report-delta.ts), so idle and steadily used shards add no rows to
- * them.
+ * those reports.
  */
 import type { Env } from "../../shared/env/env.js";
 import { SPLIT_LOAD } from "../../shared/objects/port.js";
@@ -18,14 +18,14 @@ import type { StateMachineSizeCache } from "./machine-sizes.js";
 /** Length of a measurement window. It is long enough that a few requests more or less per second are not noticeable. */
 const WINDOW_MS = 5_000;
 /**
- * A shard of objects ends its measurement window early once it has written this many bytes to its log and this much
- * time has passed. Otherwise an import could grow the shard past its split size before the masters hear of it.
+ * A shard of objects ends its measurement window early once it has written `bytes` bytes to its log and `ms`
+ * milliseconds have passed. Otherwise an import could grow the shard past its split size before the masters hear of it.
  */
 const SHORT_WINDOW = { bytes: 2_000_000, ms: 1_000 };
 
 /**
- * A change of a value is noticeable if it exceeds both this threshold and a quarter of the last reported value. The
- * shard's whole load is then reported again.
+ * A change of a value is noticeable if it exceeds both the value's threshold in this table and a quarter of the last
+ * reported value. The shard's whole load is then reported again.
  */
 const NOTICEABLE = {
   writesPerSecond: 1,
@@ -160,8 +160,8 @@ function logBytesOf({ rsm, snapshotter }: MeteredReplica): number {
 }
 
 /**
- * Returns the replica's state machine if it can estimate its own size, as those of replicated objects and of the
- * on-disk key-value store do.
+ * Returns the replica's state machine if that state machine can estimate its own size. The state machines of replicated
+ * objects and of the on-disk key-value store can.
  */
 function estimatesOf({ rsm: { machine } }: MeteredReplica): ObjectEstimates | undefined {
   return machine !== undefined && ESTIMATE_BYTES in machine ? (machine as ObjectEstimates) : undefined;

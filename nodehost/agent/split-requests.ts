@@ -21,8 +21,8 @@ export interface SplitRequestContext {
 }
 
 /**
- * Timeout of each wait. It is short, because the masters repeat a request anyway, and later requests for the same shard
- * queue behind this one.
+ * Timeout of each wait within a request. The timeout is short, because the masters repeat a request anyway, and later
+ * requests for the same shard queue behind this one.
  */
 const STEP = { timeoutMs: 3_000 };
 const POLL_MS = 5;
@@ -50,8 +50,8 @@ export async function runSplitPhaseRequest(
 }
 
 /**
- * Stores and starts the local replicas of the new shards of a split, its children. A child that is already stored is
- * only started, so repeating an interrupted request completes it.
+ * Stores and starts the local replicas of a split's new shards (its children). A child that is already stored is only
+ * started, so an interrupted request can be completed by repeating it.
  */
 export async function createChildReplicas(on: SplitRequestContext, action: Of<"createChildren">): Promise<void> {
   const { host } = on;

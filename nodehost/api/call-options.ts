@@ -23,11 +23,15 @@ export interface ReadOptions extends CallOptions {
 
 /** Options of a proposal. */
 export interface ProposalOptions extends CallOptions {
-  /** Resolves the request's `committed` promise at the commit, even if the host was opened without `notifyCommit`. */
+  /**
+   * Resolves the request's `committed` promise when the command is committed, even if the host was opened without
+   * `notifyCommit`.
+   */
   readonly notifyCommit?: boolean;
   /**
-   * True if the caller has verified that the command adds no data beyond a little bookkeeping, so that it may pass when
-   * only deletions are accepted. The host cannot always tell that from the command's bytes. @internal
+   * True if the caller has verified that the command adds no data beyond a little bookkeeping, so that the command is
+   * allowed even when only deletions are accepted. The host cannot always tell from the command's bytes whether it adds
+   * data. @internal
    */
   readonly onlyDeletes?: boolean;
   /** If set, the command is appended only if the local replica is the leader in this term. @internal */
