@@ -5,9 +5,9 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { PlanView } from "./types.js";
 
 /**
- * Maps each silent host without members to the host that now reports from its Raft address. A silent host counts if it
- * is Disconnected, and not only if it is Down. A new leading master may never find it Down, because the host has no
- * members, so no shard leader tries to reach it.
+ * Maps each silent host that has no members to the host that now reports from the same Raft address. Both Disconnected
+ * and Down hosts count as silent. Disconnected must count because no shard leader tries to reach a host without
+ * members, so a new leading master may never find that host Down.
  */
 export function findReplacementHosts({ db, detector }: Pick<PlanView, "db" | "detector">): ReadonlyMap<HostId, HostId> {
   const reporting = new Map<string, HostId>();

@@ -1,10 +1,10 @@
 /**
  * Runs the rules for the shards of one planning pass, and collects the results.
  *
- * After a host failure or a drain, thousands of shards only wait: for a repair limit, a timeout or a free host. Passes
- * skip such a shard, and keep its status and its timers. It is checked again when one of its inputs changes, when the
- * repair limits may allow its queued operation to open, and otherwise in rotation. So the cost of a pass depends mainly
- * on the operations that can advance.
+ * After a host failure or a drain, thousands of shards do nothing but wait for a repair limit, a timeout or a free
+ * host. Planning passes skip such a shard, and keep its status and its timers. The shard is checked again when one of
+ * its inputs changes, when the repair limits may allow its queued operation to open, and otherwise in rotation. So the
+ * cost of a pass depends mainly on the operations that can advance.
  *
  * Invariant: no action is planned from the result of an earlier pass.
  */
@@ -25,14 +25,14 @@ import type { Wait } from "./waits.js";
  */
 const ALWAYS_CHECKED_MAX = 64;
 /**
- * The maximum number of waiting shards that one pass checks again only because they are due. A waiting shard becomes
- * due for a check after a fixed time, and the shards take turns. Without this limit, a slow pass would make all waiting
- * shards due, which would make the next pass slow too.
+ * A waiting shard becomes due for another check after a fixed time. This is the maximum number of checks per pass whose
+ * only reason is that the shard is due. The due shards take turns. Without this limit, a slow pass would make all
+ * waiting shards due, which would make the next pass slow too.
  */
 const RECHECKS_MAX = 128;
 /**
- * The kinds of `Wait` that mean that a shard has hit a limit which is reset in every pass. Such a shard is not skipped,
- * because the next pass may already have capacity for it.
+ * Each of these kinds of `Wait` means that a shard has hit a per-pass limit. Every pass resets these limits. Such a
+ * shard is not skipped, because the next pass may already have capacity for it.
  */
 const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
@@ -43,8 +43,9 @@ export class ShardChecks {
   readonly passes: ShardCheckResult[] = [];
   readonly statuses = new Map<ShardId, ShardStatus>();
   readonly waiting = new Map<ShardId, WaitingShard>();
-  /** The numbers of existing shards that are not healthy, and of those without a known leader. */
+  /** The number of existing shards that are not healthy. */
   unhealthy = 0;
+  /** The number of existing shards without a known leader. */
   leaderless = 0;
   readonly #ctx: PlanContext;
   readonly #unsettled: ShardId[] = [];
@@ -117,8 +118,8 @@ export class ShardChecks {
     this.tombstones.see(shard);
     const pass = applyShardRules(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;
-    // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader lacks one
-    // even if all reports have arrived, so it does not count.
+    // `leaderless` is used to estimate how many reports are still missing. A shard that never had a leader is not
+    // counted, because it has no leader even if all reports have arrived.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
     if (hadLeader && ctx.current.leaderOf(shardId) === undefined && isAwaited(ctx, shard)) this.leaderless += 1;
     if (!isSettled(ctx, pass)) this.#unsettled.push(shardId);
@@ -131,9 +132,9 @@ export class ShardChecks {
 }
 
 /**
- * True if it is worth waiting for a report from the shard's leader. That is false in two cases: the shard has no quorum
- * without its silent hosts, and these are all on one machine; or the hosts of all its members have been removed, or
- * declared lost by an operator.
+ * True if it is worth waiting for a report from the shard's leader. Waiting is pointless in two cases. In the first
+ * case, the shard needs its silent hosts for a quorum, and those hosts are all on one machine. In the second case,
+ * every member's host has been removed, or declared lost by an operator.
  */
 function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
   if (shard.confirmed !== undefined && needsSilentMachine(view, shard.confirmed)) return false;

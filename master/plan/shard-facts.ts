@@ -1,6 +1,6 @@
 /**
  * Derives the facts about one shard: its confirmed membership, its leader, its quorum, and the facts about each member
- * (member-facts.ts). All decisions about a shard are based on them.
+ * (member-facts.ts). All decisions about a shard are based on these facts.
  */
 
 import { isFencedFault } from "../../shared/codec/older-peers.js";
@@ -23,8 +23,8 @@ export interface ShardFacts {
    */
   readonly leader: LeaderClaim | undefined;
   /**
-   * Set if the leader reports a newer membership than the confirmed one, which is the membership that shard 0 has
-   * recorded. Shard 0 must record the newer membership before any other step.
+   * Set if the leader reports a membership that is newer than the confirmed membership. The confirmed membership is the
+   * one that shard 0 has recorded. Shard 0 must record the newer membership before any other step.
    */
   readonly toConfirm: Membership | undefined;
   readonly inconsistent: string;
@@ -32,7 +32,8 @@ export interface ShardFacts {
   readonly voters: readonly MemberFacts[];
   readonly nonVotings: readonly MemberFacts[];
   /**
-   * Includes witnesses that were added manually. They count like any other witness, but the masters never remove them.
+   * All witnesses, including manually added ones. A manually added witness counts like any other witness, but the
+   * masters never remove it.
    */
   readonly witnesses: readonly MemberFacts[];
   /** Missing and surplus non-voting members. */

@@ -1,8 +1,8 @@
 /**
- * Applies all rules to one shard, and derives its status. The rules confirm the membership, and only then create the
- * shard, or continue or open an operation. They also restart replicas and remove zombies (replicas that are not
- * members). plan.ts puts the resulting actions in order.
- * Nothing here looks at another shard, so no shard can block another.
+ * Applies all rules to one shard, and derives its status. The rules first confirm the membership. Only then do they
+ * create the shard, continue an operation, or open an operation. The rules also restart replicas and remove zombies
+ * (replicas that are not members). plan.ts puts the resulting actions in order. Nothing here looks at another shard, so
+ * no shard can block another.
  */
 
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -39,8 +39,8 @@ export interface ShardCheckResult {
   readonly continues: readonly PlannedAction[];
   readonly zombies: readonly PlannedAction[];
   /**
-   * The actions that move leaders off hosts that are taken out of use or keep failing, and that stop quarantined
-   * replicas.
+   * Holds two kinds of action. One kind moves leaders off hosts that are taken out of use or keep failing. The other
+   * kind stops quarantined replicas.
    */
   readonly leaderMoves: readonly PlannedAction[];
   readonly wantedOperation: WantedOperation | undefined;
@@ -131,8 +131,8 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
 }
 
 /**
- * True if this master is still waiting for reports after it became the leader or reconnected to NATS, and has none from
- * the host of at least one member. After a cold start that is true for all shards. Such shards get only a minimal check
+ * True if at least one member's host has not reported, and this master is still waiting for reports after becoming the
+ * leader or reconnecting to NATS. After a cold start, this is true for all shards. Such shards get only a minimal check
  * (`passUnreported`), because computing their full status would delay the processing of reports.
  */
 function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
@@ -178,8 +178,9 @@ function passTombstone(ctx: PlanContext, shard: ShardRecord, clearing: Housekeep
 }
 
 /**
- * Returns the membership to record in shard 0, if a current report of a leader has a newer one. Apart from a recovery,
- * an existing confirmed membership advances only in this way. It never goes back (simulator invariant M6).
+ * Returns the membership to record in shard 0, if a leader's current report shows a newer membership than shard 0 has.
+ * Apart from a recovery, only such a report advances an existing confirmed membership. The confirmed membership never
+ * goes back (simulator invariant M6).
  */
 function toConfirm(
   ctx: PlanContext,
@@ -273,8 +274,8 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
 }
 
 /**
- * The placement rules that are currently violated. If the planner can do nothing about them, the status is the only
- * place that shows it.
+ * Returns the current violations of the placement rules. If the planner cannot fix a violation, the shard's status is
+ * the only place that shows the violation.
  */
 function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   if (facts === undefined || facts.shard.spec.placement.length === 0) return NO_WAITS;
@@ -310,7 +311,7 @@ function notLive(facts: ShardFacts | undefined): readonly Wait[] {
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // A member is "unconfirmed" if its host reports it as running, but no leader confirms that. Until a membership
-    // change is recorded in shard 0, no leader confirms any member, so that condition is no problem.
+    // change is recorded in shard 0, no leader confirms any member, so "unconfirmed" is no problem during that time.
     if (m.condition === "unconfirmed" && facts.toConfirm !== undefined) continue;
     // Likewise, "unconfirmed" is no problem while the leader's reports are missing.
     if (m.condition === "unconfirmed" && m.waiting === "" && facts.verdict.awaitedHostId !== undefined) continue;

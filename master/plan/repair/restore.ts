@@ -1,13 +1,14 @@
 /**
- * Brings back a shard of which no member has data any more: one host creates a replica from an exported snapshot, as
- * the only member of the next lineage. Normal repair then adds the other members.
+ * Restores a shard after all its members have lost their data. One host creates a replica from an exported snapshot,
+ * and that replica is the only member of the next lineage. Normal repair then adds the other members.
  *
  * Invariants: the host and the replica id are committed before the first request, so a new master cannot restore the
- * shard a second time. No request is sent while a member with data may exist. As after `recover`, a pause or a large
- * outage does not stop the restore.
+ * shard a second time. No request is sent while a member with data may exist. A paused scheduler or a large outage does
+ * not stop a restore, just as it does not stop a recovery (`recover`).
  *
- * The operation is a `makeUp` whose only step is `goOnAlone`, which masters of every version can store. Its reason
- * begins with the directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`, `restoreSourceOf`).
+ * A restore is recorded as a `makeUp` operation whose only step is `goOnAlone`. Masters of every version can store such
+ * an operation. The operation's reason begins with the directory of the export (`STABLE_ERROR_PHRASES.restoreFrom`,
+ * `restoreSourceOf`).
  */
 import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -26,12 +27,12 @@ import { assessShardLoss } from "./survivors.js";
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
 export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
 
-/** A restore from an export that has passed the checks: the chosen host, and the commands that start the restore. */
+/** A validated restore from an export: the chosen host, and the commands that start the restore. */
 export interface RestorePlan {
   readonly hostId: HostId;
   /** The commands to propose. They cancel the shard's open operation, if there is one, and open the restore. */
   readonly commands: readonly Command[];
-  /** Silent hosts of former members. The restore declares them lost. */
+  /** The silent hosts of former members. The restore declares these hosts lost. */
   readonly silentHosts: readonly HostId[];
   readonly warnings: readonly string[];
 }
@@ -43,7 +44,7 @@ export interface RestoreInput {
   readonly from: string;
   /** The reason for the restore and who requested it, for the operation's history. */
   readonly why: string;
-  /** The host that must restore the shard, for the case that only this host has the export. */
+  /** The host that must restore the shard. Set this field if only that host has the export. */
   readonly hostId?: HostId | undefined;
 }
 
@@ -51,7 +52,7 @@ export interface RestoreInput {
  * Validates a restore from an export, and builds its commands. It throws:
  * - DL_ERR_REJECTED if a member with data exists,
  * - DL_ERR_UNSAFE if a member on a silent host still runs,
- * - DL_ERR_SHARD_NOT_READY if that is not known yet,
+ * - DL_ERR_SHARD_NOT_READY if the state of the members is not known yet,
  * - DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN or DL_ERR_NOT_PLACEABLE.
  */
 export function planRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestorePlan {

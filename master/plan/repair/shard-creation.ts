@@ -116,7 +116,7 @@ function readiness(
 }
 
 /**
- * True if so many initial members cannot start that the others are no quorum. Such a shard is never repaired
+ * True if the initial members that are able to start are too few for a quorum. Such a shard is never repaired
  * automatically.
  */
 function isHopeless(shard: ShardRecord, missing: number): boolean {

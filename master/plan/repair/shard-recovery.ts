@@ -1,10 +1,12 @@
 /**
- * Executes the recovery that an operator confirmed after a loss of quorum: asks the survivor's host to continue alone,
- * until the survivor leads in the next lineage. After that, normal repair adds the missing members.
+ * Executes the recovery that an operator confirmed after a loss of quorum. The recovery asks the survivor's host to let
+ * the survivor continue alone, and keeps asking until the survivor leads in the next lineage. After that, normal repair
+ * adds the missing members.
  *
  * Invariants: no request is sent while a quorum exists, while another survivor has a more complete log, or while a lost
  * member is known to run. A paused scheduler, a hold or a large outage does not stop a recovery, because recovery is
- * meant for those situations. Only host reports complete the recovery, so a new leading master can continue it.
+ * meant for those situations. The recovery is completed only by reports from hosts, so a new leading master can
+ * continue the recovery.
  */
 import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";

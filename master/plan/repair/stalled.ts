@@ -1,14 +1,15 @@
 /**
  * Handles replicas that run but do not apply entries in time, or have damaged data (`ApplyTrouble`). Such a replica
- * still votes and stores entries, so it counts towards the quorum and can be the survivor in a recovery. It never gets
- * the leadership. After `downAfter` it has to leave, like a replica on a draining host: its replacement is added and
- * promoted first. A damaged replica has to leave immediately, and is removed first if no other host is free
- * (`canRemoveFirst` in repair.ts).
+ * still votes and stores entries, so it counts towards the quorum and can be the survivor in a recovery. The replica
+ * never gets the leadership. After `downAfter` it has to leave the shard, like a replica on a draining host: its
+ * replacement is added and promoted first. A damaged replica has to leave immediately, and is removed first if no other
+ * host is free (`canRemoveFirst` in repair.ts).
  *
  * Invariants (M12 in the simulator):
- * - A replica is replaced only if another voter does better. A command that hangs on all replicas changes nothing.
- * - It is removed only after its replacement has applied the entry at which its trouble began.
- * - It is restarted only while the other members are a quorum without it.
+ * - A replica is replaced only if another voter does better. If a command hangs on all replicas, no replica is
+ *   replaced.
+ * - A replica is removed only after its replacement has applied the entry at which the old replica's trouble began.
+ * - A replica is restarted only while the other members form a quorum without it.
  */
 import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
@@ -34,9 +35,9 @@ export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
 }
 
 /**
- * Returns a `Wait` (an explanation for the status) that tells the operator after how long a member with a `trouble`
- * has to leave. The result is empty if there is no such member. A member does not count if it is "stuck", if it keeps
- * serving despite damaged data, or if it already has to leave.
+ * Returns a `Wait` (an explanation for the status) about members whose `trouble` is set. The `Wait` tells the operator
+ * after how long such a member has to leave the shard. The result is empty if there is no such member. A member is
+ * ignored if it is "stuck", if it keeps serving despite damaged data, or if it already has to leave.
  */
 export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
   const isWaitedFor = facts?.members.some(
@@ -46,8 +47,8 @@ export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | unde
 }
 
 /**
- * Returns why the new member cannot replace the old member yet: it must first apply the entry at which the old member's
- * `trouble` began, and must itself be making progress. Undefined if it can.
+ * Returns why the new member cannot replace the old member yet, or undefined if the new member is ready. The new member
+ * must first apply the entry at which the old member's `trouble` began, and must itself be making progress.
  */
 export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
   if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
@@ -65,7 +66,10 @@ export interface Restart {
   readonly wait: Wait;
 }
 
-/** Restarts a stalled member that no other host can replace, if that is safe. A restart keeps its log and its votes. */
+/**
+ * Restarts a stalled member, provided that the restart is safe. This is for a member that no other host can replace.
+ * The member keeps its log and its votes.
+ */
 export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Restart {
   const { replicaId, hostId, trouble, live } = member;
   const wait = { kind: "stalledRestart", replicaId, hostId } as const;
@@ -74,8 +78,8 @@ export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: Memb
   if (facts.margin < (live ? 1 : 0)) {
     return { action: undefined, wait: { ...wait, state: "noQuorum" } };
   }
-  // Restart only one member at a time. A member whose restart has only just been requested is still live in the
-  // reports, so `margin` (the live voting members beyond the quorum) is too high.
+  // Restart only one member at a time. Just after a restart is requested, the reports still show that member as live,
+  // so `margin` (the number of live voting members beyond the quorum) is too high.
   const { shardId } = facts.shard;
   const blindMs = 2 * ctx.view.config.memberSilentMs;
   const other = facts.members.find(

@@ -2,8 +2,8 @@
  * Compares the state hashes of a shard's replicas at one log index.
  *
  * Invariant: a replica is called diverged only if a majority of the shard's voters, and a majority of all replicas that
- * answered, agree on another hash. Without such a majority, either the state machine is not deterministic or a log
- * entry is poisoned. Replacing a replica would then only copy the damage.
+ * answered, agree on a hash that differs from this replica's hash. Without such a majority, either the state machine is
+ * not deterministic or a log entry is poisoned. Replacing a replica would then only copy the damage.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
 
@@ -17,8 +17,9 @@ export interface ReplicaStateHash {
 }
 
 /**
- * The result of comparing the state hashes of a shard's replicas. "diverged": some replicas differ from an agreeing
- * majority. "poisoned": they differ, and no majority agrees.
+ * The result of comparing the state hashes of a shard's replicas. The kind "diverged" means that a majority agrees on a
+ * hash, and some replicas differ from it. The kind "poisoned" means that the hashes differ, and no majority agrees on a
+ * hash.
  */
 export interface StateHashVerdict {
   readonly kind: "equal" | "unchecked" | "diverged" | "poisoned";

@@ -1,7 +1,7 @@
 /**
- * The timeouts of the steps that wait for a new member. They apply even if no other host could take the replica.
- * bad-target.ts has stricter limits for when another host is available. Steps that send a request are limited by their
- * number of attempts instead.
+ * The timeouts of the steps that wait for a new member. They apply even if no other host could take the replica. If
+ * another host is available, the stricter limits in bad-target.ts apply too. Steps that send a request are limited by
+ * their number of attempts instead of by a timeout.
  */
 import type { Operation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
@@ -13,7 +13,10 @@ export interface OperationEnd {
   readonly note: string;
 }
 
-/** Returns how the operation ends if its current step has timed out. `newMember` is the member that it adds. */
+/**
+ * If the operation's current step has timed out, returns how the operation ends. `newMember` is the member that the
+ * operation adds.
+ */
 export function checkStepTimeout(
   ctx: PlanContext,
   operation: Operation,

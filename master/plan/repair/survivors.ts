@@ -1,15 +1,15 @@
 /**
  * After a loss of quorum, determines which members of a shard survive, which of them has the most complete log, and
- * what is lost. The API shows this to an operator before anything is done, and shard-recovery.ts acts on it, so both
- * must use the same rules.
+ * what is lost. The API shows the result to an operator before anything is done, and shard-recovery.ts acts on the
+ * result. So the API and the recovery must use the same rules.
  *
  * The survivor whose last entry has the highest (term, index) holds every committed entry that any survivor holds, as
  * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing
  * that it was committed.
  *
- * Invariant: a member does not count as lost before its silent host has been probed, or while it is known to run,
- * unless the operator explicitly abandons its host. Such a member may have writes that no survivor has, and may
- * acknowledge more.
+ * Invariant: a member does not count as lost before its silent host has been probed, or while the member is known to
+ * run, unless the operator explicitly abandons the member's host. Such a member may have writes that no survivor has,
+ * and may acknowledge further writes.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
@@ -54,7 +54,7 @@ export interface ShardLoss {
   readonly name: string;
   /** The newest membership that a surviving member has applied. */
   readonly membership: Membership;
-  /** Members with data, the most complete log first. Never empty. */
+  /** The members that have data. The member with the most complete log comes first. The list is never empty. */
   readonly survivors: readonly Survivor[];
   readonly lost: readonly LostMember[];
   /** True if a write may have been acknowledged without any survivor having it. */
@@ -64,14 +64,14 @@ export interface ShardLoss {
 }
 
 /**
- * Why no recovery can start. If `over` is true, a recovery is unnecessary or impossible. Otherwise the state is not
- * known yet.
+ * Why no recovery can start. If `over` is true, a recovery is unnecessary or impossible. If `over` is false, the
+ * shard's state is not known yet.
  */
 export interface RecoveryRefusal {
   readonly code: ErrorCode;
   readonly text: string;
   readonly over: boolean;
-  /** The members, if none of them has data any more: only a backup can bring the shard back (restore.ts). */
+  /** Lists the members if none of them has data any more. Only a backup can then bring the shard back (restore.ts). */
   readonly allLost?: readonly LostMember[];
 }
 
@@ -160,8 +160,8 @@ export function hasMoreCompleteLog({ logEnd: a }: Survivor, { logEnd: b }: Survi
 }
 
 /**
- * Returns the newest membership that is confirmed or that a member reports. A membership that a member has applied was
- * committed, even if its leader failed before the masters learned of it.
+ * Returns the newest among the confirmed membership and the memberships that members report. If a member has applied a
+ * membership, that membership was committed, even if the leader failed before the masters learned of the change.
  */
 function newestMembership(ctx: PlanContext, shard: ShardRecord): Membership | undefined {
   let newest = shard.confirmed;
@@ -222,8 +222,8 @@ function statusOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Mem
 }
 
 /**
- * Refines the status of a lost member with what the other members know, and with the result of the API probe: the
- * masters' call to the API port of the member's silent host, made both directly and through other hosts.
+ * Refines the status of a lost member with what the other members know, and with the result of the API probe. In that
+ * probe, the masters call the API port of the member's silent host, both directly and through other hosts.
  */
 function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberStatus): MemberStatus {
   const { member, lost } = status;
@@ -241,9 +241,9 @@ function withProbeResult(ctx: PlanContext, shard: ShardRecord, status: MemberSta
 }
 
 /**
- * Returns a warning if a reporting host still has a connection to the member's host, which has not answered the
- * masters' probe. This covers hosts before version 0.4: they cannot relay the probe to that host, but do report their
- * connections.
+ * For a member whose host has not answered the masters' probe, returns a warning if a reporting host still has a
+ * connection to the member's host. The warning covers reporting hosts before version 0.4: they cannot relay the probe,
+ * but do report their connections.
  */
 function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
   for (const { hostId: peer, contacts } of ctx.current.all()) {

@@ -4,7 +4,7 @@
  * hosts idle.
  *
  * Invariant: small shards whose weights add up to 1 have about `LARGE_BYTES` in total, so the limits also bound the
- * bytes in flight. They have at most twice that, if their snapshots and their logs are equally large.
+ * bytes in flight. If the shards' snapshots and logs are equally large, the total is at most twice `LARGE_BYTES`.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../../db/index.js";
@@ -12,7 +12,10 @@ import type { PlanView } from "../types.js";
 
 /** From this size on, a shard counts as large: copying it takes longer than the membership changes of its repair. */
 export const LARGE_BYTES = 4 * 1024 * 1024;
-/** This many of the smallest shards count as one operation. It is a power of two, so sums of weights are exact. */
+/**
+ * This many of the smallest shards together count as one operation. The number is a power of two, so sums of weights
+ * are exact.
+ */
 export const SMALL_SHARDS_PER_OPERATION = 32;
 
 /**
@@ -33,9 +36,9 @@ export function transferWeight({ db, reports }: PlanView, shardId: ShardId): num
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, logBytes = 0 } = leader.load ?? {};
   // Only shards of objects (which report `split`) always know their size. For other shards, 0 means not measured yet.
   if (sizeBytes === 0 && leader.split === undefined) return 1;
-  // Take the largest measure, because `sizeBytes` alone can be too low. It may be the size of an old snapshot, while
-  // the heap shows what has been written since. A tiny state can also have megabytes of log, for example a counter that
-  // is incremented often.
+  // Take the largest measure, because `sizeBytes` alone can be too low. `sizeBytes` may be the size of an old snapshot,
+  // whereas the heap shows what has been written since. A tiny state can also have megabytes of log, for example a
+  // counter that is incremented often.
   const share = Math.max(1, sizeBytes + workBytes, heapBytes, logBytes) / LARGE_BYTES;
   return Math.min(1, Math.ceil(share * SMALL_SHARDS_PER_OPERATION) / SMALL_SHARDS_PER_OPERATION);
 }

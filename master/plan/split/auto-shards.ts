@@ -2,11 +2,13 @@
  * The policy of `--shards auto`: which shard of a keyspace should be split now, and why.
  *
  * Shards are never merged, so the policy must converge, and must not react to temporary conditions:
- * - It uses the number of hosts and the sizes, never the load. The load may come from one key, which no split divides.
+ * - The policy uses the number of hosts and the shard sizes, never the load. The load may come from a single key, and a
+ *   split cannot divide a key.
  * - The bytes of tasks, messages and stored answers (`workBytes`) make a split's pause longer, but are no reason for a
  *   split.
  * - A host counts only when it has been up for `calmMs`.
- * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
+ * - A shard that is large because of a few objects is not split. Without this rule, the shard would be halved again and
+ *   again, down to one slot.
  *
  * The policy keeps no memory, so a new leading master makes the same decisions.
  */
@@ -31,22 +33,22 @@ import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf } from "./pause.js";
 
 /**
- * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. It is well
- * below 64 MiB, because a reported size may be too low by a quarter. This ensures that the split happens before the
- * shard really reaches 64 MiB.
+ * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. This threshold
+ * is well below 64 MiB, because a reported size may be too low by a quarter. The margin ensures that the split happens
+ * before the shard really reaches 64 MiB.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
  * Operators are warned about shards of at least this weight (a size in bytes, see `splitWeightOf` in pause.ts).
- * `--shards auto` splits shards before that. At nearly twice this weight, a split pauses the shard for so long that it
- * needs the operator's consent.
+ * `--shards auto` splits shards before they reach this weight. At nearly twice this weight, a split pauses the shard
+ * for so long that the split needs the operator's consent.
  */
 const LARGE_BYTES = 64 * 1024 * 1024;
 const SHARDS_MAX = 1_024;
 
 /** The next split that `--shards auto` wants for a keyspace, or why that split has to wait. */
 export type AutoSplit =
-  /** `toward` is the number of shards that the keyspace is growing to. Without it the shard is halved. */
+  /** `toward` is the number of shards that the keyspace is growing to. If `toward` is absent, the shard is halved. */
   | { readonly shardId: ShardId; readonly toward?: number; readonly reason: string }
   /** A split is due, but has to wait. */
   | GrowthWait;
@@ -93,8 +95,8 @@ export function chooseAutoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): Aut
 }
 
 /**
- * Counts the shards that `--shards auto` would split for their size, but does not, because the pause would be so long
- * that an operator must consent.
+ * Counts the oversized shards. `--shards auto` would split these shards for their size, but the pause would be so long
+ * that an operator must consent, so they are not split automatically.
  */
 export function countOversizedShards(view: PlanView): number {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
@@ -106,8 +108,8 @@ export function countOversizedShards(view: PlanView): number {
 }
 
 /**
- * Returns a warning line for each keyspace that has large shards which should be split soon, with the number of such
- * shards. It also covers keyspaces that do not use `--shards auto`.
+ * For each keyspace whose large shards should be split soon, returns a warning line and the number of those shards. The
+ * result also covers keyspaces that do not use `--shards auto`.
  */
 export function largeShardWarnings(view: PlanView): { readonly count: number; readonly line: string }[] {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
@@ -162,10 +164,10 @@ function densityOf({ weight, slots }: Part): number {
 }
 
 /**
- * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. For
- * that, it estimates how much of the shard consists of ordinary objects. Keys are spread evenly over the slots (the
- * hash buckets that shards own), so the estimate is the other shards' median size per slot, times this shard's number
- * of slots.
+ * Returns an obstacle if the shard is large only because of a few large objects, which a split would not divide. To
+ * decide, this function estimates how much of the shard consists of ordinary objects. Keys are spread evenly over the
+ * slots (the hash buckets that shards own), so the estimate is the other shards' median size per slot, times this
+ * shard's number of slots.
  */
 function whyNotForSize(part: Part, byDensity: readonly Part[]): SplitObstacle | undefined {
   const others = byDensity.filter((other) => other !== part);

@@ -1,7 +1,7 @@
 /**
  * During a split, a host stores the parent shard and its two children at the same time. This file detects when a host
- * certainly lacks the disk space or heap for that, in which case even an admin request is refused. Automatic splits
- * must also pass the stricter check in placement/capacity.ts.
+ * certainly lacks the disk space or heap for all three shards. In that case even an admin request for the split is
+ * refused. Automatic splits must also pass the stricter check in placement/capacity.ts.
  */
 
 import { bytesText } from "../../../shared/text/size-text.js";
@@ -14,8 +14,8 @@ import type { PlanContext } from "../context.js";
 import { DISK, HEAP } from "../placement/resources.js";
 
 /**
- * The disk space that the children need, as a multiple of the parent's size. On-disk children need it twice, because
- * their snapshots are written first, and then their tables.
+ * The disk space that the children need, as a multiple of the parent's size. On-disk children need twice the parent's
+ * size, because their snapshots are written first, and then their tables.
  */
 const DISK_FACTOR: Readonly<Record<ObjectStorage, number>> = { memory: 1, disk: 2 };
 /**
@@ -26,14 +26,14 @@ const HEAP_FACTOR_MAX = 32;
 /** A safety factor, because this shard's objects may use more heap per encoded byte than the host's other objects. */
 const UNEVEN_FACTOR = 2;
 /**
- * The heap that a split of an on-disk shard needs, as a multiple of the size of its tasks, messages and stored answers.
- * A child keeps these in memory twice, until it has written them to its file.
+ * The heap that a split of an on-disk shard needs, as a multiple of the size of the shard's tasks, messages and stored
+ * answers. A child shard keeps this data in memory twice, until the child has written the data to its file.
  */
 const MIRROR_FACTOR = 2;
 /**
- * The fraction of the free heap for those stored answers that a split copies to both children (`copiedBytes`). It is
- * half of the fraction that the host budgets for stored answers. This leaves a margin, because above that budget the
- * host's shards refuse commands.
+ * A split copies some stored answers to both children (`copiedBytes`). Those answers may use this fraction of the free
+ * heap. The fraction is half of the host's budget for stored answers. The margin is needed because the host's shards
+ * refuse commands above that budget.
  */
 const COPIED_SHARE = 1 / 8;
 
@@ -78,7 +78,7 @@ export function whyNoCapacityForSplit(
   return `${what}: wait some minutes until they expire, or raise its --max-old-space-size`;
 }
 
-/** Returns the split whose children the host is currently creating, if there is one. */
+/** If the host is currently creating the child shards of a split, returns that split. */
 export function splitPreparingOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
   return openSplits(view.db).find(
     ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
@@ -86,7 +86,7 @@ export function splitPreparingOnHost({ view }: PlanContext, hostId: HostId): Spl
 }
 
 /**
- * Adds up the sizes of the host's shards of objects, as their leaders report them. `memoryBytes` is the size of the
+ * Adds up the sizes of the host's object shards, using the reports of their leaders. `memoryBytes` is the size of the
  * in-memory shards, and `copiedBytes` is the size of the stored answers that splits duplicate.
  */
 function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {

@@ -26,7 +26,7 @@ import {
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
 const BACKOFF_RETRIES = 4;
-/** The maximum number of a keyspace's shards that one pass tries, if the first candidates cannot be split now. */
+/** If a keyspace's first candidates cannot be split now, a pass tries further shards, up to this many in total. */
 const WISHES_MAX = 8;
 
 interface Share {

@@ -10,9 +10,9 @@ export const SPLIT_PAUSE_MS_MAX = 5_000;
  * The part of the pause that does not depend on the size: the masters' steps, and the elections in the two new shards.
  */
 const FIXED_MS = 1_000;
-/** How fast a host writes and loads the two new shards, measured against the size that the old shard reports. */
+/** How fast a host writes and loads the two new shards, in bytes of the old shard's reported size per millisecond. */
 const BYTES_PER_MS: Readonly<Record<ObjectStorage, number>> = { memory: 28 * 1_024, disk: 32 * 1_024 };
-/** Each object, row or task takes at least as long to split as this many bytes, however small it is. */
+/** However small an object, row or task is, splitting it takes at least as long as splitting this many bytes. */
 const ITEM_BYTES: Readonly<Record<ObjectStorage, number>> = { memory: 200, disk: 500 };
 
 /**
@@ -36,9 +36,9 @@ export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStor
 }
 
 /**
- * Describes the expected pause, for example "about 3 s, or 6 s on busy hosts". The second figure appears only if it
- * exceeds `SPLIT_PAUSE_MS_MAX`. It is only information: whether an operator must consent to the split depends on the
- * first figure alone.
+ * Describes the expected pause, for example "about 3 s, or 6 s on busy hosts". The figure for busy hosts appears only
+ * if it exceeds `SPLIT_PAUSE_MS_MAX`, and is only for information. Whether an operator must consent to the split
+ * depends on `expectedMs` alone.
  */
 export function pauseText(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);

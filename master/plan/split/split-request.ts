@@ -34,7 +34,7 @@ const PAUSES_MAX = 4;
 export interface SplitCandidate {
   readonly keyspace: KeyspaceRecord;
   readonly shardId: ShardId;
-  /** The number of shards that the keyspace is growing to. Without it the shard is halved. */
+  /** The number of shards that the keyspace is growing to. If this field is absent, the shard is halved. */
   readonly toward?: number;
   readonly reason: string;
 }
@@ -164,8 +164,8 @@ export function longPauseText(shardId: ShardId, pauseMs: number): string {
 
 /**
  * Decides where a shard's range of hash slots is cut, and returns the first slot of the second child. The range is
- * usually halved. But suppose that the keyspace grows to `toward` shards, and this range must become three of them. It
- * is then cut after a third, so that a later split of the rest gives three equal shards.
+ * usually halved. But suppose that the keyspace grows to `toward` shards, and this range must become three shards. The
+ * range is then cut after its first third, so that a later split of the rest gives three equal shards.
  */
 function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
   const slots = lastSlot - firstSlot + 1;
@@ -180,8 +180,8 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObs
   const open = openSplits(db).find(({ keyspace }) => keyspace === name);
   if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
   if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
-  // Every shard of the keyspace needs a leader. The shard that is split serves no calls until its objects' messages to
-  // the other shards are delivered, and a shard without a leader cannot accept them.
+  // Every shard of the keyspace needs a leader. The shard being split serves no calls until its objects' messages have
+  // reached the other shards, and a shard without a leader cannot accept those messages.
   const down = ranges.find(({ shardId }) => ctx.current.leaderOf(shardId) === undefined);
   return down && { kind: "noLeader", keyspace: name, firstSlot: down.firstSlot };
 }
