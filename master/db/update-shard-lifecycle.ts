@@ -3,8 +3,8 @@
  *
  * Invariants: a shard is recovered only from the membership that the operator saw. The survivor must be a member with
  * data, and must still be on the data set on which it was started. The command that starts the recovery also cancels
- * the shard's open operation. A spec changes only if nobody has changed it since the caller read it. The client key
- * (the idempotency key of the create request) of a removed shard stays reserved.
+ * the shard's open operation. A command changes a spec only if the spec is still as the caller read it. A removed
+ * shard's client key (the idempotency key of the create request) stays reserved.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
@@ -73,8 +73,8 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     ] as const;
     const what = { operationId: state.nextOperationId, kind: "recover", shardId, reason, steps } as const;
     state.nextOperationId += 1;
-    // The first call deletes the shard's previous operation, and the second stores the new one. One call is not enough,
-    // because `putShard` deletes the previous operation only if it is not given a new operation.
+    // Call `putShard` twice: once to delete the shard's previous operation, and once to store the new operation. One
+    // call is not enough, because only a call without a new operation deletes the previous operation.
     state.putShard({ ...shard, operationId: 0 });
     state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
   }

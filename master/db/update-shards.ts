@@ -2,9 +2,9 @@
  * Applies commands to shard records: create, change the spec, delete, confirm the membership.
  *
  * Invariants: the initial members are written once, by the command that creates the shard, so that two masters can
- * never start a shard with different members (simulator invariant M3). The confirmed membership is never replaced by an
- * older one, ordered by lineage and then by config change index (M6). Replica ids come from one counter, which is
- * always above every id ever reported.
+ * never start a shard with different members (invariant M3 in test/sim/system/invariants). The confirmed membership is
+ * never replaced by an older one (simulator invariant M6). Memberships are ordered by lineage and then by config change
+ * index. Replica ids come from one counter, which is always above every id ever reported.
  */
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -60,8 +60,8 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
 }
 
 /**
- * Returns the result of the command if its client key (an idempotency key) or its shard name is already in use. Returns
- * undefined if neither is in use.
+ * Checks whether the command's client key (an idempotency key) or shard name is already in use. If so, returns the
+ * result that the command must give. Returns undefined if neither is in use.
  */
 function existingShard(state: MasterState, c: CreateShard): CommandResult | undefined {
   const byKey = c.clientKey === "" ? undefined : state.shards.get(state.clientKeys.get(c.clientKey) ?? 0);

@@ -29,8 +29,8 @@ const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => 
   return { kind, targets: [], expectedLineage: 0, expectedCci: 0 };
 });
 /**
- * Higher split ids are refused. A split id is also an operation id, so one wrong report of a split could otherwise
- * exhaust the counter of operation ids.
+ * Split ids above this limit are refused. A split id is also an operation id, so without the limit one wrong report of
+ * a split could exhaust the counter of operation ids.
  */
 const SPLIT_ID_MAX = 2 ** 48;
 

@@ -29,8 +29,8 @@ export function announcedSilences(events: readonly EventRecord[]): ReadonlyMap<H
   const silences = new Map<HostId, AnnouncedSilence>();
   for (const { kind, subject: hostId, atMs } of events) {
     const state = STATE_BY_KIND.get(kind);
-    // Masters before 0.9 log `host.unknown` and `host.disconnected` again while a host stays dead, so neither event may
-    // restart a silence that is already known.
+    // While a host stays dead, masters older than version 0.9 write `host.unknown` and `host.disconnected` again. So
+    // neither event may restart a silence that is already known.
     if (state === undefined || state === "Unknown") continue;
     const known = silences.get(hostId);
     if (state !== "Disconnected" && state !== "Down") silences.delete(hostId);

@@ -47,7 +47,9 @@ export class EffectiveClock {
     return 0;
   }
 
-  /** Subtracts a stall that the caller has measured from the time that the next `advance` adds. */
+  /**
+   * Records a stall that the caller has measured. The next `advance` subtracts the stall from the time that it adds.
+   */
   exclude(gapMs: number): void {
     this.#excludeMs += Math.max(0, gapMs);
     if (gapMs > this.#loopLagMs) this.#gaps += 1;

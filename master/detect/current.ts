@@ -13,7 +13,7 @@ export interface CurrentReportsSource {
   readonly reports: ReportView;
 }
 
-/** A view of the stored host reports that leaves out those that are overdue or not trusted. */
+/** A view of the stored host reports. It leaves out overdue and untrusted reports. */
 export class CurrentReports {
   readonly #observed: CurrentReportsSource;
 
@@ -21,7 +21,7 @@ export class CurrentReports {
     this.#observed = observed;
   }
 
-  /** True if the host's report is not overdue, its data set is the registered one, and its directory is not refused. */
+  /** True if the host has a fresh report, uses its registered data set, and is not in the state Refused. */
   readonly has = (hostId: HostId): boolean => {
     const host = this.#observed.detector.hosts.get(hostId);
     return host?.fresh === true && host.state !== "Wiped" && host.state !== "Refused";
@@ -40,7 +40,7 @@ export class CurrentReports {
   }
 
   /**
-   * Returns the replica that claims to lead the shard in a current report, whether or not its membership is confirmed.
+   * Returns the shard's leader according to the current reports, whether or not the leader's membership is confirmed.
    */
   leaderOf(shardId: ShardId): LeaderClaim | undefined {
     return this.#observed.reports.leaderOf(shardId, this.has);

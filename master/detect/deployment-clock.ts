@@ -3,13 +3,14 @@
  * with a wrong clock does not matter, as long as most machines have a correct one.
  *
  * Invariant: the time starts only at a value that the clocks of most machines have reached, and jumps forward only to
- * such a value. Machines with members of shards count towards the total even while they are silent. So after a power
- * cut, the clock of the first machine to start is never trusted on its own, however long the other machines take.
+ * such a value. A machine that has shard members counts towards the total number of machines even while it is silent.
+ * So after a power cut, the clock of the first machine to start is never trusted on its own, however long the other
+ * machines take.
  *
- * A faulty time server makes all clocks jump together. Following a forward jump cannot be undone, because the time of a
- * shard never goes back. So after a large jump (a "step"), the time keeps advancing with the monotonic clock, and
- * follows the jump only if the jump persists. A new leading master continues from the time that the hosts received from
- * the previous leader.
+ * A faulty time server makes all clocks jump together. Once the time has followed a forward jump, that cannot be
+ * undone, because a shard's time never goes back. So after a large jump (a "step"), the time keeps advancing with the
+ * monotonic clock, and follows the jump only if the jump persists. A new leading master continues from the time that
+ * the hosts received from the previous leader.
  */
 import { type ClockRange, medianClockRange } from "../../shared/clock-votes.js";
 import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
@@ -19,21 +20,21 @@ import type { HostId, TimeMs } from "../../shared/types/ids.js";
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
 /**
- * `time` returns 0 until this many hosts have reported their clocks, or until `WAIT_MAX_MS` after the first report,
- * because a new deployment does not know its machines yet. While the time is based on fewer machines than this, a
- * machine that joins may outvote the others and change the time immediately.
+ * A new deployment does not know its machines yet. So `time()` returns 0 until this many hosts have reported their
+ * clocks, or until `WAIT_MAX_MS` has passed since the first report. While the time is based on fewer machines than
+ * this, a machine that joins may outvote the others and change the time immediately.
  */
 const CLOCKS_MIN = 3;
 const WAIT_MAX_MS = 4_000;
 /**
  * Clock jumps up to this size are followed immediately. A report that arrives late looks like such a jump, because its
- * clock reading is old. The ids of calls depend on the time, but tolerate a jump of this size.
+ * clock reading is old. Call ids depend on the deployment's time, but tolerate a jump of this size.
  */
 const STEP_MS = 10_000;
 /** A clock jump of more than `STEP_MS` is followed only after it has persisted for this long. */
 export const CLOCK_JUMP_WAIT_MS = 300_000;
 
-/** The times in a host's report, in milliseconds since 1970. 0 or absent if the host does not report them. */
+/** The times in a host's report, in milliseconds since 1970. A field is 0 or absent if the host does not report it. */
 export interface ReportedClock extends HostLocation {
   /** The wall clock of the host's machine. */
   readonly clockMs?: number | undefined;
@@ -64,7 +65,7 @@ interface Member extends HostLocation {
 }
 
 export interface DeploymentClockOptions {
-  /** The hosts that have members of shards, and were not removed. */
+  /** Returns the hosts that have shard members, except removed hosts. */
   readonly members?: () => readonly Member[];
   readonly onStep?: (step: ClockJumpEvent) => void;
   /** True if the deployment has only one host, so that there are no other clocks to wait for. */
@@ -139,8 +140,9 @@ export class DeploymentClock {
     // Adopt the time that the hosts already use. This is needed at the start, and after a long pause, in which another
     // master may have led.
     if (agreedMs !== undefined && (this.#offsetMs === undefined || nowMs > this.#dueMs + FORGET_MS)) {
-      // The previous leader may have chosen that time without hearing from some machines. So vote again: hosts that
-      // received a time vote with it, and the others with their machines' clocks. If the result is earlier, it wins.
+      // The previous leader may have chosen that time without hearing from some machines. So vote again. A host's vote
+      // is the time that it received, or its machine's clock if it received none. Use the result if it is earlier than
+      // the previous leader's time.
       this.#offsetMs = Math.min(agreedMs, count((clock) => clock.agreedOffsetMs ?? clock.machineOffsetMs).toMs);
       this.#machines = Math.max(this.#machines, range.machines);
       this.#held = undefined;
@@ -178,7 +180,7 @@ function isSmall(stepMs: number): boolean {
 
 /**
  * Clamps the offset to the range. While some machines are silent, the median is only known to lie in that range, so the
- * time is corrected no further than needed to reach it.
+ * time is corrected only as far as needed to reach the range.
  */
 function within({ fromMs, toMs }: ClockRange, offsetMs: number): number {
   return Math.min(Math.max(offsetMs, fromMs), toMs);

@@ -67,7 +67,7 @@ export class FailureDetector {
    * may have been cut off from NATS without knowing it yet.
    */
   #hearingMs = 0;
-  /** After a reconnect to NATS, this master only observes and makes no changes until this effective time. */
+  /** The effective time until which this master makes no changes after a reconnect to NATS. It only observes. */
   #quietUntilMs = -1;
   #leading = false;
   #leadSinceMs = 0;
@@ -111,8 +111,8 @@ export class FailureDetector {
       tracked.setMaintenance(host.maintenance, this.#clock.nowMs);
       tracked.registered = host;
     }
-    // Some silent hosts were recorded as lost or removed, so they no longer count towards a large outage, which stops
-    // repairs. End the outage, so that the next tick decides again from the remaining silent hosts.
+    // Some silent hosts were recorded as lost or removed, so they no longer count towards a large outage. Such an
+    // outage stops repairs. End the outage, so that the next tick decides again from the remaining silent hosts.
     if (newlyLost) this.#outage.end();
     for (const tracked of this.#hosts.values()) {
       if (!seen.has(tracked.hostId)) tracked.registered = undefined;
@@ -120,9 +120,9 @@ export class FailureDetector {
   }
 
   /**
-   * Tells the detector which hosts are in maintenance. A master that does not lead calls this instead of `setHosts`.
-   * Without it, that master would record a host's restarts and outages during a maintenance as failures, and hold them
-   * against the host once it leads.
+   * Tells the detector which hosts are in maintenance. A follower master calls this method instead of `setHosts`.
+   * Without the call, the follower would record a host's restarts and outages during a maintenance as failures, and
+   * hold them against the host once it leads.
    */
   setMaintenances(hosts: Iterable<RegisteredHost>): void {
     for (const { hostId, maintenance } of hosts)
@@ -131,8 +131,8 @@ export class FailureDetector {
 
   /**
    * Records how many shards have a known leader in current reports. A new leading master first waits for reports (its
-   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when most shards have a known leader, and either
-   * most hosts have reported or only one machine is missing. `endWarmUp` skips these conditions.
+   * warm-up). Until `warmUpCapMs` has passed, the warm-up ends only when two conditions hold. First, most shards have a
+   * known leader. Second, most hosts have reported, or only one machine is missing. `endWarmUp` skips these conditions.
    *
    * `knowsHosts` is true if the registry contains every host that may have a replica, so that the warm-up may end
    * before `warmUpMs` has passed. It is false for masters that were restored from a backup.
@@ -194,9 +194,9 @@ export class FailureDetector {
   }
 
   /**
-   * Returns for how long this master has heard from at most one machine. It takes the machine that reported last, and
-   * measures the time since any other machine was heard from. If the deployment has only one machine, it returns for
-   * how long no report has arrived. Hosts that are not expected to report do not count.
+   * Returns how long this master has been hearing from at most one machine. The method ignores the machine that
+   * reported last, and measures the time since any other machine was heard from. If the deployment has only one
+   * machine, the result is the time since the last report. Hosts that are not expected to report do not count.
    */
   aloneMs(): number {
     let [latest, second] = [NO_MACHINE, NO_MACHINE];
@@ -356,8 +356,8 @@ export class FailureDetector {
     this.#updateIsolation();
     this.#failingAlike = updateFailingHosts([...this.#hosts.values()], this.#timing, this.#clock.nowMs);
     // `taken` has the addresses from which hosts are reporting. If another host reports from a silent host's address,
-    // the silent host will never report again, so it need not be waited for. That matters only during the warm-up and a
-    // large outage.
+    // the silent host will never report again, so it need not be waited for. `taken` matters only during the warm-up or
+    // a large outage.
     const taken = this.#warm && !this.#outage.observing ? NO_ADDRESSES : this.#reportingAddresses();
     const active = this.#updateHosts();
     const expected = active.filter(isExpected);
@@ -436,18 +436,18 @@ export class FailureDetector {
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
     // Once the warm-up (a new leading master's wait for reports) has lasted long enough, a single missing machine does
-    // not prolong it. That is often the previous leader's machine, which has failed, so its report would never come.
-    // The machine still gets a full timeout before its replicas are replaced. With only two machines, the warm-up does
-    // wait for the missing one, because losing one of two machines is a large outage.
+    // not prolong it. Often the missing machine is the previous leader's and has failed, so its report would never
+    // come. The machine still gets a full timeout before its replicas are replaced. With only two machines, the warm-up
+    // does wait for the missing one, because losing one of two machines is a large outage.
     const lacksOneMachine = unreported.silent <= 1 && unreported.silent < unreported.hosts / 2;
     if (passedMs >= this.#timing.warmUpMs) return areMostKnown || lacksOneMachine;
     return knowsHosts && (this.#haveAllReported(taken) || (lacksOneMachine && passedMs >= this.#timing.suspectMs));
   }
 
   /**
-   * True if the warm-up (a new leader's wait for reports) has no report left to wait for. A silent host makes this
-   * false even if its silence is expected, as in a maintenance. The exception is a host without members: it is not
-   * waited for if it has been silent for a long time, or if another host now reports from its address.
+   * True if the warm-up (a new leader's wait for reports) has no report left to wait for. A silent host is waited for
+   * even if its silence is expected, as in a maintenance. A host without members is skipped in two cases: it has been
+   * silent for a long time, or another host now reports from its address.
    */
   #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
@@ -481,7 +481,7 @@ export class FailureDetector {
 
   /**
    * True if the host's zone has failed (zones.ts), or if the host fails in the same way as many others (failing.ts).
-   * Such a host is not reported as failing, so that its replicas stay in place.
+   * The detector does not report such a host as failing, so its replicas stay in place.
    */
   #isHeld(host: TrackedHost): boolean {
     return this.#isZoneHeld(host) || this.#failingAlike.includes(host.hostId);
@@ -495,8 +495,9 @@ export class FailureDetector {
   }
 
   /**
-   * Returns the hosts that shard leaders do not hear from, and the hosts to which every peer's connection attempts
-   * fail. The second rule covers hosts without members, from which no leader expects messages.
+   * Returns the unreachable hosts. A host is unreachable if shard leaders do not hear from it, or if every peer's
+   * attempts to connect to it fail. The connection attempts cover hosts without members, from which no leader expects
+   * messages.
    */
   #missedTargets(): ReadonlySet<Target> {
     const reporters = [...this.#hosts.values()].filter((host) => this.#fresh(host));
@@ -518,16 +519,16 @@ export class FailureDetector {
     const hosts = new Map<HostId, TrackedHost>();
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      // Only the leading master updates `registered`, so on other masters it may be undefined. They must still find the
-      // isolated hosts, so that they ignore what those hosts report about others.
+      // Only the leading master updates `registered`, so on other masters it may be undefined. Those masters must still
+      // find the isolated hosts, in order to ignore what an isolated host reports about its peers.
       const isMember = registered === undefined ? !this.#leading : !registered.removed;
       if (!isMember || host.stopping || !this.#fresh(host)) continue;
       hosts.set(host.hostId, host);
     }
     const { isolated, reached, unreached } = analyzePeerConnectivity(this.#connectionAttempts(hosts));
     this.#unreached = unreached;
-    // An isolated host stays isolated until a peer reaches it. It is not enough that no failed connection attempts are
-    // reported: that also happens when no peer is trying to connect.
+    // An isolated host stays isolated until a peer reaches it. The absence of failed connection attempts is not enough,
+    // because it may only mean that no peer is trying to connect.
     for (const host of hosts.values()) {
       const why = isolated.get(host.hostId) ?? (reached.has(host.hostId) ? "" : host.isolation);
       host.setIsolation(why, this.#clock.nowMs);
@@ -682,8 +683,8 @@ export class FailureDetector {
 }
 
 /**
- * True if the host counts in the warm-up and outage rules. It is false for a silent host that is not expected back.
- * Otherwise hosts that died one by one over months would add up to a large outage, and stop all repairs.
+ * True if the host counts in the warm-up and outage rules. It is false for a silent host that is not expected back. If
+ * such hosts counted, hosts that died one by one over months would add up to a large outage, and stop all repairs.
  */
 function isExpected({ host, registered, isSilent }: ActiveHost): boolean {
   const isReporting = host.heard && !isSilent;

@@ -4,7 +4,7 @@
  *
  * Invariants: silence on NATS is not a failure, and neither is an announced stop or a maintenance. While many hosts
  * fail in the same way, the cause is a release, a command or the network, and moving replicas would only spread it.
- * Then no host is marked as failing, and these failures cannot mark a host as failing later either.
+ * During that time no host is marked as failing, and the failures from that time do not count against a host later.
  */
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -22,19 +22,18 @@ export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, pe
   // working then, and only its replica is not running.
   if (peer.unreachable !== true && hasReported) return;
   target.missedBy.set(reporter.hostId, nowMs);
-  // An avoided reporter (one that gets no replicas because of its failures) may still have a broken link. Once its
-  // replicas have left, no leader on another host notices the broken link, but the reporter still cannot reach others.
-  // So its complaints about healthy hosts are ignored.
+  // Ignore an avoided reporter's complaints about healthy hosts. A host is avoided if it gets no replicas because of
+  // its failures. Such a reporter may still have a broken link, and be unable to reach other hosts. Once its replicas
+  // have left, no leader on another host notices the broken link.
   if (hasReported && reporter.isAvoided(nowMs) && !target.isAvoided(nowMs) && target.isolation === "") return;
   if (!isWorse(reporter, target, nowMs)) target.failureHistory.recordUnreachable(fromMs, nowMs, target.reportedMs);
 }
 
 /**
  * True if the reporter, and not the target, is to blame. When a link is broken, each end reports the other as
- * unreachable. The end that more hosts report as unreachable is at fault. A tie always goes to the same end, so that
- * one broken link costs only one host. A reporter that is known to be cut off is to blame even if nobody complains
- * about it, because such a host complains about everybody. That rule does not apply if the target is cut off or failing
- * too.
+ * unreachable. The end that more hosts complain about is at fault. In a tie the same end is always blamed, so that one
+ * broken link costs only one host. A reporter that is known to be cut off is to blame even if nobody complains about
+ * it, because such a host complains about everybody. That rule does not apply if the target is cut off or failing too.
  */
 function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boolean {
   const isSuspect = (host: TrackedHost): boolean => host.fails(nowMs) || host.isolation !== "";
@@ -45,7 +44,10 @@ function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boo
   return more === 0 ? reporter.hostId > target.hostId : more > 0;
 }
 
-/** Updates which hosts are failing. If many hosts fail in the same way, marks none and returns them instead. */
+/**
+ * Updates which hosts are failing. If many hosts fail in the same way, marks no host as failing, and returns the ids of
+ * the affected hosts instead.
+ */
 export function updateFailingHosts(
   hosts: readonly TrackedHost[],
   timing: DetectTiming,
@@ -69,8 +71,8 @@ export function updateFailingHosts(
   // mark no host as failing: they may be about to crash again.
   const crashed = members.filter(({ failureHistory }) => nowMs - failureHistory.lastCrashMs <= timing.steadyMs);
   if (areMany(hosts, crashed)) return [];
-  // An isolated host reports healthy peers as unreachable, and these complaints were recorded before its isolation was
-  // known. They alone must not mark a peer as failing.
+  // An isolated host complains that healthy peers are unreachable. Its complaints were recorded before its isolation
+  // was known. These complaints alone must not mark a peer as failing.
   const isolated = new Set(troubled.filter(({ isolation }) => isolation !== "").map(({ hostId }) => hostId));
   for (const host of troubled.filter(({ failureHistory }) => failureHistory.isFailing(nowMs))) {
     const reportedBy = isolated.has(host.hostId) || crashed.includes(host) ? [] : host.reportedBy(nowMs);

@@ -1,6 +1,6 @@
 /**
- * The recent failures of one host: its crashes, and the outages in which its peers could not reach it. They show how
- * reliable the host has been recently, which its last report cannot show. All times are on the effective clock
+ * The recent failures of one host: its crashes, and the outages in which its peers could not reach it. These failures
+ * show how reliable the host has been recently. Its last report cannot show that. All times are on the effective clock
  * (clock.ts), which advances only while this master can receive reports.
  */
 import type { DetectTiming } from "./timing.js";
@@ -8,16 +8,17 @@ import type { DetectTiming } from "./timing.js";
 /** This many crashes within `failureWindowMs` count as a crash loop. */
 const CRASHES_MIN = 3;
 /**
- * A single outage must not mark a host as failing. So to count as failing because of repeated outages, a host's outages
- * other than its longest must add up to this fraction of `downMs`.
+ * A single outage must not mark a host as failing. So the rule for repeated outages leaves out the host's longest
+ * outage, and requires the remaining outages to add up to this fraction of `downMs`.
  */
 const REPEATED_PART = 1 / 4;
-/** The maximum number of crashes, and of outages, that are kept. This many are enough to mark a host as failing. */
+/** The history keeps at most this many crashes and this many outages. That is enough to mark a host as failing. */
 const KEPT_MAX = 1_024;
 
 interface Crash {
-  /** The times of the host's last report before the crash, and of its first report after the crash. */
+  /** The time of the host's last report before the crash. */
   readonly fromMs: number;
+  /** The time of the host's first report after the crash. */
   readonly toMs: number;
 }
 
@@ -25,8 +26,8 @@ interface Absence {
   readonly fromMs: number;
   toMs: number;
   /**
-   * The time during the outage in which the host kept reporting to the masters. In that time it ran, but was cut off
-   * from its peers.
+   * How long the host kept reporting to the masters during the outage. In that time the host was running, but was cut
+   * off from its peers.
    */
   reportingMs: number;
 }
@@ -101,7 +102,7 @@ export class FailureHistory {
 
   /**
    * Records a report that arrives `sinceMs` after the previous one. If the host is unreachable for its peers at this
-   * time, the interval is added to the outage's `reportingMs`, but at most `suspectMs` of it.
+   * time, the outage's `reportingMs` grows by the smaller of `sinceMs` and `suspectMs`.
    */
   noteReport(sinceMs: number, nowMs: number): void {
     const { suspectMs } = this.#timing;
@@ -130,8 +131,8 @@ export class FailureHistory {
   }
 
   /**
-   * True if the host has had more than one failure within `failureWindowMs`, or a long outage while it was running, and
-   * its last failure ended at most `steadyMs` ago. This is a lower threshold than `isFailing`.
+   * True if the host has had more than one failure within `failureWindowMs`, or a long outage while it was running. In
+   * both cases, its last failure must have ended at most `steadyMs` ago. This is a lower threshold than `isFailing`.
    */
   isUnsteady(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;
@@ -141,9 +142,9 @@ export class FailureHistory {
   }
 
   /**
-   * True if the host has kept crashing for `downMs`, which is how long the masters wait for a dead host, or has been
-   * unreachable for its peers for a total of `downMs`. A single outage counts only if the host kept reporting during
-   * it.
+   * True if the host has kept crashing for `downMs`, or has been unreachable for its peers for a total of `downMs`.
+   * `downMs` is how long the masters wait for a dead host. A single outage counts only if the host kept reporting
+   * during the outage.
    */
   isFailing(nowMs: number): boolean {
     const { downMs, failureWindowMs, steadyMs } = this.#timing;

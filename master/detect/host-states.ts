@@ -12,8 +12,8 @@ export interface HostStateTraits {
    */
   readonly isServing: boolean;
   /**
-   * A host that has members and is in this state does not delay balancing or automatic splits: its replicas take part
-   * in their shards, or an operator keeps it out of use on purpose.
+   * A host in this state does not delay balancing or automatic splits, even if it has members. Either its replicas take
+   * part in their shards, or an operator keeps the host out of use on purpose.
    */
   readonly allowsBalancing: boolean;
   /** The state normally ends within seconds, so a placement waits for the host instead of giving up. */

@@ -41,8 +41,8 @@ export class TrackedHost {
   /** True if a report arrived since `baseMs` was set. A restarted timeout alone is not a sign of life. */
   heard = false;
   /**
-   * The value of `EffectiveClock.gaps` at `baseMs`. It counts the interruptions in which this master could not receive
-   * reports. If it has changed since, a report may have been missed.
+   * The value of `EffectiveClock.gaps` at `baseMs`. The clock counts the interruptions in which this master could not
+   * receive reports. If the count has changed since `baseMs`, a report may have been missed.
    */
   gaps: number;
   /**
@@ -51,11 +51,13 @@ export class TrackedHost {
    */
   downLatched = false;
   stopping = false;
-  /** The hosts from which leaders on this host have not heard for `peerEvidenceMs`, according to its last report. */
+  /**
+   * The peers that this host's leaders have not heard from for `peerEvidenceMs`, according to this host's last report.
+   */
   missing: ReadonlySet<Target> = new Set();
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
-  /** The round-trip times to these contacts. */
+  /** The round-trip times to the hosts in `contacts`. */
   roundTrips: ReadonlyMap<HostId, RoundTrip> = new Map();
   /** Effective time since which this process has been reporting without a long silence. */
   steadySinceMs: number;
@@ -76,7 +78,7 @@ export class TrackedHost {
   longSilent = false;
   /** The result of the last API probe since the host's last report. */
   apiProbe: ApiProbe | undefined;
-  /** Value of the label `machine` in its last report; empty = none. */
+  /** The value of the label `machine` in the host's last report. Empty if the report has no such label. */
   machine = "";
   coolUntilMs = -1;
   restartedUntilMs = -1;
@@ -88,7 +90,10 @@ export class TrackedHost {
    */
   identityConflictUntilMs = -1;
   identityConflict = "";
-  /** Why the host refuses to use its own data directory, according to its last report; empty if it does not. */
+  /**
+   * Why the host refuses to use its own data directory, according to its last report. Empty if it accepts the
+   * directory.
+   */
   directoryFault = "";
   readonly failureHistory: FailureHistory;
   /** The effective time of the host's last report. Unlike `baseMs`, it does not change when the timeout restarts. */
@@ -98,7 +103,7 @@ export class TrackedHost {
    * before then does not count against it.
    */
   expectedFromMs = Number.NEGATIVE_INFINITY;
-  /** True while the host is in maintenance. Every master knows this, whereas only the leader sets `registered`. */
+  /** True while the host is in maintenance. Every master sets this field, whereas only the leader sets `registered`. */
   inMaintenance = false;
   /** When each peer last reported that it cannot reach this host. */
   readonly missedBy = new Map<HostId, number>();
@@ -106,9 +111,9 @@ export class TrackedHost {
   /** How many times in a row the host was Down or failing, so that its replicas were replaced. */
   #failures = 0;
   /**
-   * A level that grows with `#failures`. From level 2 on, the host is avoided as a target for replicas, and the higher
-   * the level, the longer. The host reaches level 2 when it is Down for the second time, or immediately if it is marked
-   * as failing.
+   * A level that grows with `#failures`. From level 2 on, the host is avoided as a target for replicas. The higher the
+   * level, the longer the host is avoided. The host reaches level 2 when it is Down for the second time, or immediately
+   * if it is marked as failing.
    */
   #penalty = 0;
   #failsUntilMs = -1;
@@ -116,11 +121,9 @@ export class TrackedHost {
   #isolatedSinceMs = 0;
   #flaps: number[] = [];
   #sequence = 0;
-  /**
-   * `#earlierNonce` is the nonce (random id) of the host's previous start. `#durableSequence` is the highest durable
-   * log sequence that any start on this data set has reported.
-   */
+  /** The nonce (random id) of the host's previous start. */
   #earlierNonce = "";
+  /** The highest durable log sequence that the host has reported for this data set, across all its starts. */
   #durableSequence = 0;
 
   constructor(hostId: HostId, timing: DetectTiming, nowMs: number, gaps: number) {
@@ -252,7 +255,8 @@ export class TrackedHost {
   }
 
   /**
-   * Why the host's peers have been unable to reach it since its last start. Empty if they can, or if none has tried.
+   * Why the host's peers have been unable to reach it since its last start. Empty if the peers can reach the host, or
+   * if no peer has tried.
    */
   get isolation(): string {
     return this.#isolation;
@@ -384,7 +388,7 @@ function stale(why: string): Judgement {
   return { verdict: "stale", why };
 }
 
-/** Hosts from which the leaders on the reporting host have not heard for at least `atLeastMs`. */
+/** Returns the peers that the reporting host's leaders have not heard from for at least `atLeastMs`. */
 function missingOf({ silentPeers }: NodeHostInfo, atLeastMs: number): ReadonlySet<Target> {
   return new Set(silentPeers.filter(({ silentMs }) => silentMs >= atLeastMs).map(({ target }) => target));
 }
