@@ -1,6 +1,7 @@
 /**
- * Detects hosts that masters hear but their peers cannot reach, for example because of a wrong certificate or a
- * firewall. A replica there could not take part in its shard, so none may be placed there.
+ * Detects isolated hosts. Such a host reports to the masters, but its peers cannot reach it, for example because of a
+ * wrong certificate or a firewall. A replica on that host could not take part in its shard, so no replica may be placed
+ * there.
  *
  * A host is isolated if most of its peers cannot reach it, or if it cannot reach most of them. A broken connection
  * counts as a failure for both ends. So the host with the most failures is judged first. If it is isolated, its failed
@@ -25,9 +26,12 @@ export interface PeerConnectionAttempt {
 
 /** Which hosts can be reached by other hosts, as derived from all reported connection attempts. */
 export interface PeerConnectivity {
-  /** Isolated hosts with the reason. */
+  /** Maps each isolated host to the reason why it is isolated. */
   readonly isolated: ReadonlyMap<HostId, string>;
-  /** Hosts for which all outgoing connection attempts have been unsuccessful so far, or all incoming ones. */
+  /**
+   * A host is in this set if all its outgoing connection attempts, or all its incoming ones, have been unsuccessful so
+   * far.
+   */
   readonly unreached: ReadonlySet<HostId>;
   /** Hosts that at least one peer can reach. */
   readonly reached: ReadonlySet<HostId>;
@@ -94,7 +98,7 @@ function isolatedHosts(attempts: readonly PeerConnectionAttempt[]): ReadonlyMap<
   return reasons;
 }
 
-/** Counts the connection attempts from and to this host, except failed ones whose other end is in `without`. */
+/** Counts the connection attempts from and to this host, but skips a failed attempt if the peer is in `without`. */
 function tallyOf(hostId: HostId, own: readonly PeerConnectionAttempt[], without: ReadonlySet<HostId>): Tally {
   const counts = { calls: 0, failedCalls: 0, called: 0, failedCalled: 0 };
   for (const { from, to, failed } of own) {

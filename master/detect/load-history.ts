@@ -1,6 +1,6 @@
 /**
  * The load of every host during the last hour, for the dashboard's charts. Every master keeps its own history, so a new
- * leader has the data too. It takes about 4 kB per host.
+ * leader has the data too. The history takes about 4 kB per host.
  */
 import type { HostLoad } from "../../shared/types/control.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
@@ -33,9 +33,9 @@ function sampleOf(load: HostLoad): Sample {
 }
 
 /**
- * Returns the weight of a host's write latency in a weighted mean, which is its write rate. The weight is never 0,
- * because a host may measure a latency although its reported rate is 0: the rate is rounded, and counts only the shards
- * that the host leads.
+ * Returns the weight of a host's write latency in a weighted mean. The weight is the host's write rate, but is never 0,
+ * because a host may measure a latency although its reported rate is 0. The reported rate is rounded, and counts only
+ * the shards that the host leads.
  */
 export function writeLatencyWeight(writesPerSecond: number): number {
   return Math.max(writesPerSecond, 0.01);

@@ -6,7 +6,7 @@
 /** Counts all hosts and the silent hosts, in units of machines. */
 export class MachineTally {
   readonly #machines = new Map<string, { hosts: number; silent: number }>();
-  /** Hosts without the label, each of which counts as a machine. */
+  /** The number of hosts without a `machine` label. Each of them counts as one machine. */
   #hosts = 0;
   #silent = 0;
 

@@ -1,12 +1,12 @@
 /**
  * Limits repairs when many hosts are silent at the same time, because this master is then probably isolated, or the
- * cause is temporary. If half of the hosts are silent (a third, with ten or more hosts), that is a large outage: the
- * masters only observe, and they repair nothing unless an operator acknowledges the loss. If a smaller share of the
- * hosts is silent, but more than 20 % and more than two hosts, only a few repairs run at a time ("brake").
+ * cause is temporary. A large outage means that half of the hosts are silent, or a third if there are ten or more
+ * hosts. The masters then only observe, and they repair nothing unless an operator acknowledges the loss. If a smaller
+ * share of the hosts is silent, but more than 20 % and more than two hosts, only a few repairs run at a time ("brake").
  *
- * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. It ends
- * when the number of silent hosts has been below the threshold for `downMs`, because a new master would not suspend
- * repairs then either. It ends sooner if 90 % of the hosts are back.
+ * Invariant: the suspension of repairs depends on the current state, and cannot outlast that state for long. The
+ * suspension ends when the number of silent hosts has been below the threshold for `downMs`, because a new master would
+ * not suspend repairs then either. The suspension ends sooner if 90 % of the hosts are back.
  */
 import type { DetectTiming } from "./timing.js";
 
@@ -44,7 +44,7 @@ export function isWidespreadFailure({ hosts, silent }: OutageCounts): boolean {
 /** Decides from the number of silent machines how far repairs are limited. */
 export class OutageGuard {
   readonly #timing: DetectTiming;
-  /** Number of hosts when the outage began; undefined = no outage. */
+  /** The number of hosts when the outage began. Undefined while there is no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
   /** The last time at which so many hosts were silent that `isWidespreadFailure` was true. */
@@ -56,19 +56,19 @@ export class OutageGuard {
 
   /**
    * Returns how far repairs are limited now. "ended" means that a large outage has just ended, and the caller must
-   * restart the timeouts of the silent hosts. `areReplaced` is true if another host reports from the address of each
-   * silent host, so that none of the silent hosts will return.
+   * restart the timeouts of the silent hosts. `areReplaced` is true if every silent host's address now belongs to
+   * another host that is reporting, so that none of the silent hosts will return.
    */
   update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
     const { hosts, silent } = counts;
     const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;
     if (this.#hostsBefore !== undefined) {
-      // Compare with the smaller of the totals before the outage and now. The total may shrink as hosts stop being
-      // expected, and grow as new hosts replace silent ones.
+      // Compare with the total number of hosts before the outage, or with the current total if that is smaller. The
+      // total may shrink as hosts stop being expected, and grow as new hosts replace silent ones.
       const areBack = hosts - silent >= Math.min(this.#hostsBefore, hosts) * BACK_PART;
-      // Once enough hosts have been back, a host that fails afterwards is an ordinary failure, which must not wait for
-      // an operator. So `wereBack` keeps them counted as back, unless the failure is widespread again.
+      // Once enough hosts have returned, a later host failure is an ordinary failure, and must not wait for an
+      // operator. So `wereBack` keeps counting the hosts as back, unless the failure is widespread again.
       const wereBack = this.#backSinceMs !== undefined;
       return this.#whileObserving(areBack || ((areReplaced || wereBack) && !observe), nowMs);
     }

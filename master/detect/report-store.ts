@@ -15,13 +15,13 @@ import { LoadHistory } from "./load-history.js";
 import { StoredReplicas } from "./stored.js";
 
 /**
- * A host's report that one of its replicas leads a shard. If several current reports claim that, the newest claim wins:
- * they are compared by lineage, then term, then config change index.
+ * A host's report that one of its replicas leads a shard. If several current reports claim the same shard, the newest
+ * claim wins. Claims are compared by lineage, then term, then config change index.
  */
 export interface LeaderClaim {
   readonly hostId: HostId;
   readonly info: ClusterInfo;
-  /** Undefined if the report omits it to save bandwidth. */
+  /** Undefined if the report omits the membership to save bandwidth. */
   readonly membership: Membership | undefined;
 }
 
@@ -29,7 +29,7 @@ export interface LeaderClaim {
 export interface ReplicaObservation {
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
-  /** Undefined: the host has data of the replica, but does not run it. */
+  /** Undefined if the host stores the replica's data, but does not run the replica. */
   readonly info: ClusterInfo | undefined;
 }
 
@@ -37,9 +37,10 @@ export interface ReplicaObservation {
 export type HostReport = Omit<NodeHostInfo, "clusterInfo" | "logInfo" | "logInfoIncluded">;
 
 /**
- * The parts of a host's stored report that must be requested again, because they do not match the host's checksums
- * after a delta (a partial report with the changes). Running replicas have one checksum per group of shards, called a
- * bucket. Either some `buckets` are requested, or everything (`all`), as when the list of stored replicas differs.
+ * The parts of a host's stored report that must be requested again. These parts do not match the host's checksums after
+ * a delta (a partial report with the changes). The running replicas are grouped by shard into buckets, and each bucket
+ * has one checksum. The master requests either some `buckets` or everything (`all`). For example, it requests
+ * everything if the list of stored replicas differs.
  */
 export interface ReportChecksumMismatch {
   readonly buckets: readonly number[];
@@ -60,8 +61,8 @@ export interface ReportView {
   /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /**
-   * Returns the highest fencing token (a master's lineage and term) that each host has obeyed. It includes hosts that
-   * have only sent deltas (partial reports) and no full report.
+   * Returns the highest fencing token (a master's lineage and term) that each host has obeyed. The result includes
+   * hosts that have sent only deltas (partial reports) and no full report.
    */
   obeyedFences(): Iterable<HighestMasterFence>;
   all(): IterableIterator<HostReport>;
@@ -79,7 +80,10 @@ export interface ReportView {
   countOf(shardId: ShardId): number;
   /** The replica as reported by this host. */
   replicaOn(hostId: HostId, shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined;
-  /** Ids of the shard's replicas with data on the host; undefined: the host has not listed its data yet. */
+  /**
+   * Returns the ids of the shard's replicas that have data on the host, or undefined if the host has not listed its
+   * data yet.
+   */
   dataOn(hostId: HostId, shardId: ShardId): readonly ReplicaId[] | undefined;
   /** Returns the shard's leader, considering only the reports of hosts for which `fresh` returns true. */
   leaderOf(shardId: ShardId, fresh: (hostId: HostId) => boolean): LeaderClaim | undefined;
@@ -94,11 +98,11 @@ interface HostEntry {
   info: HostReport;
   readonly byShard: Map<ShardId, ClusterInfo>;
   /**
-   * Replicas of a shard for which `byShard` already has a replica. It is always an error that a host reports two
-   * replicas of one shard, so this is rare.
+   * Extra replicas: `byShard` already holds another replica of the same shard. They are rare, because it is always an
+   * error for a host to report two replicas of one shard.
    */
   readonly doubles: readonly ClusterInfo[];
-  /** Checksums of `byShard`, to compare with the host's own. */
+  /** The checksums of `byShard`. They are compared with the checksums that the host sends. */
   readonly sums: ReportSums;
   /** Checksum of the last list of stored replicas. */
   logSum: number;
@@ -122,12 +126,13 @@ export class ReportStore implements ReportView {
   readonly #deltaOnlyHosts = new Map<HostId, HighestMasterFence>();
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /**
-   * Shards of which some host has ever had more than one replica. They are rare. For these shards, `countOf` cannot
-   * simply count hosts.
+   * The shards that have ever had more than one replica on the same host. Such shards are rare. For these shards,
+   * `countOf` cannot simply count hosts.
    */
   readonly #crowded = new Set<ShardId>();
   /**
-   * Leaders that have stepped down, or that their host no longer reports. Each is kept until the next leader reports.
+   * Leaders that have stepped down, or have disappeared from their host's reports. Each entry is kept until the shard's
+   * next leader reports.
    */
   readonly #formerLeaders = new Map<ShardId, LeaderClaim>();
   #highestReplicaId = 0;
@@ -136,10 +141,9 @@ export class ReportStore implements ReportView {
   readonly #known: (shardId: ShardId) => ShardRecordParts | undefined;
 
   /**
-   * `reportIntervalMs`: if a leader has not heard from a member for longer than this, `takeChanged` reports the shard
-   * as changed.
-   * `known` looks up a shard's record in shard 0. It only serves to save memory: where a report equals the record, the
-   * store keeps the record's objects instead of the report's.
+   * `takeChanged` reports a shard as changed if its leader has not heard from a member for longer than
+   * `reportIntervalMs`. `known` looks up a shard's record in shard 0. The lookup only serves to save memory: where a
+   * report equals the record, the store keeps the record's objects instead of the report's.
    */
   constructor(reportIntervalMs: number, known: (shardId: ShardId) => ShardRecordParts | undefined = () => undefined) {
     this.#heardMs = reportIntervalMs;
@@ -163,8 +167,8 @@ export class ReportStore implements ReportView {
   }
 
   /**
-   * The number of hosts that have sent a full report, and the number from which only deltas (partial reports) have
-   * arrived.
+   * Counts the hosts that have sent a full report (`reported`), and the hosts that have sent only deltas, which are
+   * partial reports (`deltaOnlyHosts`).
    */
   get counts(): { readonly reported: number; readonly deltaOnlyHosts: number } {
     return { reported: this.#hosts.size, deltaOnlyHosts: this.#deltaOnlyHosts.size };
@@ -195,7 +199,7 @@ export class ReportStore implements ReportView {
     return this.#highestReplicaId;
   }
 
-  /** Replaces the host's last report. The detector must have accepted it. */
+  /** Replaces the host's last report. The detector must have accepted the new report. */
   onReport(info: NodeHostInfo): void {
     this.#deltaOnlyHosts.delete(info.hostId);
     const before = this.#hosts.get(info.hostId);
@@ -236,8 +240,8 @@ export class ReportStore implements ReportView {
   }
 
   /**
-   * True if a delta (a partial report) of this host can be applied, because a full report from the same start of the
-   * host is stored. False if that report lists two running replicas of one shard.
+   * True if a delta (a partial report) from this host can be applied. That requires a stored full report from the same
+   * start of the host. The full report must not list two running replicas of one shard.
    */
   takesDelta(info: NodeHostInfo): boolean {
     const before = this.#hosts.get(info.hostId);
@@ -285,7 +289,7 @@ export class ReportStore implements ReportView {
     }
     // Each checksum covers one bucket (group) of shards. For the buckets in `delta.buckets`, the delta contains all
     // entries. If the checksum of such a bucket still does not match, this store has extra entries that the delta
-    // lacks. They are outdated, so remove them.
+    // lacks. Those extra entries are outdated, so remove them.
     const wrong = entry.sums.differing(delta.sums).filter((bucket) => delta.buckets.includes(bucket));
     if (wrong.length > 0) {
       const given = new Set(info.clusterInfo.map((row) => row.shardId));

@@ -4,15 +4,16 @@
  */
 import type { PeerContact } from "../../shared/types/control.js";
 
-/** The number of reports in one measurement period, which is three minutes with the default `downAfter`. */
+/** The number of reports in one measurement period. With the default `downAfter`, a period lasts three minutes. */
 const PERIOD_REPORTS = 60;
 
 /** The measured round-trip time of the link between two hosts, and the state of the current measurement period. */
 export interface RoundTrip {
   /** The shortest round trip in the last complete period and in the current one; 0 during the first period. */
   readonly roundTripMicros: number;
-  /** The number of measurements in the current period, and the shortest of them. */
+  /** The number of measurements in the current period. */
   readonly reports: number;
+  /** The shortest measurement in the current period. */
   readonly shortest: number;
 }
 

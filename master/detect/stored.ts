@@ -1,13 +1,13 @@
 /**
- * The ids of the replicas whose data a host stores, by shard, whether or not they run. A shard nearly always has only
- * one such replica on a host. A single id is stored as a plain number instead of an array, because a master may keep a
- * million of them.
+ * Maps each shard to the ids of its replicas that have data on a host, whether or not the replicas are running. A shard
+ * nearly always has only one such replica on a host. A single id is stored as a plain number instead of an array,
+ * because a master may keep a million of them.
  */
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 
 const NO_IDS: readonly ReplicaId[] = [];
 
-/** The ids of the replicas whose data one host stores, by shard, whether or not they run. */
+/** Maps each shard to the ids of its replicas that have data on one host, whether or not the replicas are running. */
 export class StoredReplicas {
   readonly #ids = new Map<ShardId, ReplicaId | readonly ReplicaId[]>();
 

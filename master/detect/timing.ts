@@ -1,7 +1,7 @@
 /**
  * The timeouts for failure detection and repair. All are derived from one setting: how long a host may be silent before
- * its replicas are replaced. The timeouts that hosts need too are defined in shared/config. This file adds those that
- * only masters use.
+ * its replicas are replaced. shared/config defines the timeouts that both hosts and masters need. This file adds the
+ * timeouts that only masters use.
  */
 import {
   type ControlTiming,
@@ -16,8 +16,8 @@ export interface DetectTiming extends ControlTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
-   * A stall of the event loop that is longer than this is excluded from the effective clock (clock.ts), so it does not
-   * count as silence of hosts. The detector's `tick` must be called at least twice within this time.
+   * If the event loop stalls for longer than this, the stall is excluded from the effective clock (clock.ts), so it
+   * does not count as silence of hosts. The detector's `tick` must be called at least twice within this time.
    */
   readonly loopLagMs: number;
   /**
@@ -44,8 +44,8 @@ export interface DetectTiming extends ControlTiming {
   readonly flapCoolMs: number;
   readonly flapWindowMs: number;
   /**
-   * A host that is Down repeatedly, or failing, gets no replicas for 4 × `downMs`, the next time for 16 × `downMs`, and
-   * so on up to this limit. The penalty is reset once the host has been healthy for this long.
+   * A host that is failing, or is repeatedly Down, gets no replicas for 4 × `downMs`. The next time, the penalty lasts
+   * 16 × `downMs`, and so on up to this limit. The penalty is reset once the host has been healthy for this long.
    */
   readonly failCoolMaxMs: number;
   /** The crashes and outages of a host within this time decide whether it is failing. */
@@ -53,8 +53,8 @@ export interface DetectTiming extends ControlTiming {
   /** After this long without a crash or an outage, a host has stopped failing. */
   readonly steadyMs: number;
   /**
-   * If two running hosts have not connected within this time, they are assumed to be unable to. The time covers a
-   * connect timeout, a backoff and two reports.
+   * If two running hosts have not connected within this time, the masters assume that the hosts cannot connect. The
+   * time covers a connect timeout, a backoff and two reports.
    */
   readonly reachMs: number;
 }

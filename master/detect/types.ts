@@ -9,8 +9,8 @@ import type { RoundTrip } from "./round-trip.js";
  * - Up: the host reports regularly.
  * - Restarted: it is Up, and started a moment ago.
  * - Suspect: its report is overdue, or it returned from a silence a moment ago.
- * - Disconnected: it has been silent for `disconnectedMs`, or for `downMs` without any peer reporting it as
- *   unreachable.
+ * - Disconnected: it has been silent for `disconnectedMs`. It stays Disconnected after `downMs` if no peer reports it
+ *   as unreachable.
  * - Down: it has been silent for `downMs` and peers cannot reach it, so its replicas count as lost.
  * - Unknown: there has been no report since this master started to listen.
  * - Wiped: it reports another data set than the registered one.
@@ -69,9 +69,10 @@ export interface HostView {
    */
   readonly unheard: boolean;
   /**
-   * True if the host has been silent for longer than `outageWindowMs`. It cannot become true during a large outage, in
-   * which many hosts are silent together. If it was true before the outage began, it stays true. A report from the host
-   * resets it. It is also false while the masters wait for the host's failed zone to return (zones.ts).
+   * True if the host has been silent for longer than `outageWindowMs`. During a large outage, in which many hosts are
+   * silent together, the flag cannot change from false to true. A flag that was true before the outage stays true. A
+   * report from the host resets the flag. The flag is false while the masters wait for the host's failed zone to return
+   * (zones.ts).
    */
   readonly longSilent: boolean;
   /**
@@ -88,7 +89,10 @@ export interface HostView {
    * The effective time (clock.ts) at which the host's last series of crashes began; undefined if it had none recently.
    */
   readonly crashingSinceMs?: number | undefined;
-  /** The effective time at which the host came back from the last crash of the series in `crashingSinceMs`. */
+  /**
+   * The effective time at which the host came back from the last crash in its series of crashes (see
+   * `crashingSinceMs`).
+   */
   readonly lastCrashMs?: number | undefined;
   /** The effective time at which the host came back from its last crash, even if that was not part of a series. */
   readonly crashedMs?: number | undefined;
@@ -104,8 +108,9 @@ export interface HostView {
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;
-  /** Taken from the host's last report; undefined if there was none. */
+  /** The incarnation in the host's last report. Undefined if the host has not reported. */
   readonly incarnation: Incarnation | undefined;
+  /** The data set in the host's last report. Undefined if the host has not reported. */
   readonly dataSetId: DataSetId | undefined;
   /**
    * True if this host is silent, and its peers cannot reach it either: shard leaders do not hear from it, or all
@@ -132,7 +137,7 @@ export interface HostView {
 export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observer";
 
 /**
- * Why the masters stop or limit their changes. The planner shows these among the things that it waits for
+ * Why the masters stop or limit their changes. The planner shows these reasons in its list of what it is waiting for
  * (master/plan/waits.ts).
  */
 export type ModeReason =
@@ -166,7 +171,10 @@ export interface DetectorView {
   readonly mayPlan: boolean;
   /** Fraction of the normal number of concurrent repairs, 0 to 1. */
   readonly repairFraction: number;
-  /** Set while so many hosts crash or freeze that they probably share a cause. Their replicas are then not replaced. */
+  /**
+   * The affected hosts, while so many hosts crash or freeze that the failures probably share a cause. The replicas on
+   * these hosts are not replaced during that time.
+   */
   readonly failingAlike?: readonly HostId[];
   readonly hosts: ReadonlyMap<HostId, HostView>;
 }
@@ -179,13 +187,13 @@ export interface RegisteredHost {
   readonly pastDataSets: readonly DataSetId[];
   readonly incarnation: Incarnation;
   readonly maintenance: boolean;
-  /** Value of its label `zone`; empty = none. */
+  /** The value of the host's label `zone`. Empty if the host has no such label. */
   readonly zone: string;
-  /** Value of its label `machine`; empty = none. */
+  /** The value of the host's label `machine`. Empty if the host has no such label. */
   readonly machine: string;
   /** True if the host is recorded as lost, by an operator or after a long silence. */
   readonly acknowledged: boolean;
-  /** True if no shard has a member on the host, or is adding one there. Default: false. */
+  /** True if no shard has a member on the host, and no shard is adding a member there. Default: false. */
   readonly empty?: boolean;
   readonly removed: boolean;
 }

@@ -19,8 +19,8 @@ export interface LeaderTransfer {
 }
 
 /**
- * A function that asks a host to transfer leaderships. It must settle within `ASK_MS`. Rejects if a transfer has
- * failed.
+ * A function that asks a host to transfer leaderships. Its promise must settle within `ASK_MS`, and rejects if a
+ * transfer has failed.
  */
 export type LeaderTransferSender = (host: HostRecord, transfers: readonly LeaderTransfer[]) => Promise<unknown>;
 

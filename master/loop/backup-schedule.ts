@@ -4,7 +4,7 @@
  * record that time, and a master knows only what happened in its own term.
  *
  * Invariants: one backup makes up for any number of missed backups. If the master exits during a backup, the backup is
- * retried once but not repeatedly, because it may be what crashes the masters.
+ * retried once but not repeatedly, because the backup itself may be crashing the masters.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -17,8 +17,8 @@ import { nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 /**
- * How long a new leading master waits for every shard to have a leader before it makes a missed backup anyway. It waits
- * because hosts may start later than the masters.
+ * Before a new leading master makes a missed backup, it waits for every shard to have a leader, because hosts may start
+ * later than the masters. After this long, it makes the backup anyway.
  */
 const SHARDS_WAIT_MS = 600_000;
 /** If the recorded `doneUntilMs` is further in the future than this, it came from a wrong clock and is reset. */
@@ -35,7 +35,8 @@ export class BackupSchedule {
   /** The last time at which this master did not lead. */
   #followedAtMs: number;
   /**
-   * The time up to which this master has made the scheduled backups in its term. Shard 0 may not have recorded it yet.
+   * The time up to which this master has made the scheduled backups in its term. Shard 0 may not have recorded this
+   * time yet.
    */
   #doneUntilMs = 0;
   #next = { afterMs: -1, atMs: 0 };
@@ -53,7 +54,8 @@ export class BackupSchedule {
   }
 
   /**
-   * The first scheduled time whose backup has not ended. It is in the past while that backup runs, or if it was missed.
+   * The scheduled time of the earliest backup that has not ended. The time is in the past if that backup is running or
+   * was missed.
    */
   get dueAtMs(): number {
     const afterMs = this.#record().doneUntilMs;
@@ -128,17 +130,17 @@ export class BackupSchedule {
     if (nextCronTime(this.expression, nowMs) <= endMs) {
       this.#env.logger.warn({ tookMs: endMs - nowMs }, "a scheduled backup is skipped, because the last one still ran");
     }
-    // Record the backup as done only if this master still leads (it has a `fence`). Otherwise the backup may have
-    // failed because the leadership was lost, so the next leader decides whether to repeat it.
+    // Record the backup as done only if this master still leads (it has a `fence`). If the leadership was lost, that
+    // may have made the backup fail, so the next leader decides whether to repeat the backup.
     if (loop.fence !== undefined) await this.#finish(endMs);
   }
 
   /**
    * True if a missed backup may be made now.
    *
-   * After shard 0 was rebuilt, from a surviving master or from a backup, that is not allowed until an operator has
-   * confirmed the result, for two reasons. The masters may not know all shards yet. Also, a new backup makes retention
-   * delete old ones, which could include a backup that is being restored.
+   * If shard 0 was rebuilt from a surviving master or from a backup, the missed backup must wait until an operator has
+   * confirmed the rebuilt state. There are two reasons. First, the masters may not know all shards yet. Second, a new
+   * backup makes retention delete old ones, which could include a backup that is being restored.
    *
    * In all other cases the backup waits until every shard has a leader, for at most `SHARDS_WAIT_MS`.
    */

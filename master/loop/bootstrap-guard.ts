@@ -7,8 +7,8 @@
  *   accepted a master before, this is a second bootstrap, and it is refused. The leader proceeds when hosts have
  *   reported that they never accepted a master, and nobody has objected within ANSWER_MS. Without any host, it waits
  *   for `listenMs`.
- * - A host objects after the leader has proceeded, but within `listenMs`: it was reconnecting, or its version does not
- *   know the roll call.
+ * - A host objects after the leader has proceeded, but within `listenMs`: the host was reconnecting, or its version
+ *   does not support the roll call.
  * - A host has accepted a master with a higher fencing token (lineage, term): there is another set of masters, or shard
  *   0 was restored from an older state.
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
@@ -50,7 +50,7 @@ const ROLL_CALL = new Uint8Array(0);
 export class BootstrapGuard {
   readonly #options: BootstrapGuardOptions;
   #reply: BusSubscription | undefined;
-  /** Time since which this master has been listening without interruption; undefined: it is not listening. */
+  /** The time since which this master has been listening without interruption. Undefined while it is not listening. */
   #sinceMs: TimeMs | undefined;
   /** API addresses of other leading masters of this deployment. */
   readonly #rivals = new Set<string>();
@@ -71,8 +71,8 @@ export class BootstrapGuard {
   }
 
   /**
-   * Returns why the deployment must not be initialised (yet), or "" if it may be. The first call starts the search for
-   * other masters.
+   * Returns why the deployment must not be initialised (yet). Returns "" if initialisation may proceed. The first call
+   * starts the search for other masters.
    */
   whyNotInitialised(): string {
     const { env, bus, reports, deploymentId } = this.#options;
@@ -99,8 +99,8 @@ export class BootstrapGuard {
   }
 
   /**
-   * Returns an explanation if some host has already accepted other masters, which rules out a bootstrap, or else "".
-   * Only hosts for which `counts` returns true are considered.
+   * A bootstrap is ruled out if some host has already accepted other masters. Returns an explanation in that case, and
+   * "" if there is no such host. Only hosts for which `counts` returns true are considered.
    */
   #objection(counts: (hostId: string) => boolean): string {
     const heard = this.#highestObeyed(counts);

@@ -1,10 +1,10 @@
 /**
  * Computes the times of a cron expression, in the local time zone. node-cron parses the expression and matches its
- * days. Its scheduler is not used, because it skips times that daylight saving removes, and does not know about times
- * that were missed before this process started.
+ * days. The node-cron scheduler is not used, for two reasons. It skips times that daylight saving removes. It also does
+ * not know about times that were missed before this process started.
  *
- * Daylight saving works as in cron(8). A time that the clock change skips is due at the moment of the change. A time
- * that occurs twice is due only the first time, unless the expression matches every hour.
+ * Daylight saving works as in cron(8). If the clock change skips a scheduled time, that time is due at the moment of
+ * the change. If a time occurs twice, only its first occurrence is due, unless the expression matches every hour.
  */
 import cron from "node-cron";
 import { OpError } from "../../shared/errors.js";
@@ -26,7 +26,7 @@ export function checkCronExpression(name: string, expression: string): void {
 }
 
 /**
- * Splits an expression that gives both a day of month and a day of week into two expressions, one for each field. In
+ * If an expression gives both a day of month and a day of week, splits it into two expressions, one for each field. In
  * cron(5) it is enough that one of the two fields matches, but node-cron requires both to match.
  */
 export function splitCronExpression(expression: string): readonly string[] {
@@ -60,8 +60,8 @@ function nextOf(expression: string, afterMs: number): number {
   const timeOfDayMs = (hour[0] ?? 0) * HOUR_MS + (minute[0] ?? 0) * MINUTE_MS + (second[0] ?? 0) * 1_000;
   const task = cron.createTask(expression, () => {}, { timezone: "UTC" });
   try {
-    // If daylight saving skips a time at the end of a day, that time is due on the next day. So the search begins on
-    // the day before that of `afterMs`.
+    // If daylight saving skips a time at the end of a day, that time is due on the next day. So the search begins one
+    // day before the date of `afterMs`.
     const firstDay = Math.floor(readingAt(afterMs) / DAY_MS) * DAY_MS - DAY_MS;
     for (let day = firstDay; day < firstDay + SEARCH_MS; day += DAY_MS) {
       if (!task.match(new Date(day + timeOfDayMs))) continue;

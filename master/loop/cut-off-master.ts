@@ -1,8 +1,8 @@
 /**
- * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader that receives
- * no reports repairs nothing. Neither does a leader whose link keeps failing, because each failure restarts the timeout
- * after which a host counts as down. But Raft would let either leader lead forever. If no master receives reports, the
- * leadership rotates slowly, which costs nothing because no master could act.
+ * Transfers the leadership to the next master if the leading master is cut off from the hosts. A leader repairs nothing
+ * if it receives no reports. The same is true if its link keeps failing, because each failure restarts the timeout
+ * after which a host counts as down. In both cases, Raft would let that master lead forever. If no master receives
+ * reports, the leadership rotates slowly, which costs nothing because no master could act.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -16,7 +16,7 @@ export interface CutOffLeaderHandoverOptions {
   readonly timing: DetectTiming;
 }
 
-/** Makes a leading master that receives no reports from the hosts transfer its leadership to the next master. */
+/** Transfers the leadership to the next master if the leading master receives no reports from the hosts. */
 export class CutOffLeaderHandover {
   readonly #options: CutOffLeaderHandoverOptions;
   #notReceivingAtMs = Number.NEGATIVE_INFINITY;

@@ -25,8 +25,8 @@ export class EventDetector {
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
   /**
-   * What the last cycle found: the ids of shards with a replica that does not apply entries in time, and
-   * `shardId.replicaId` for each damaged replica.
+   * The problems that the last cycle found. A key `shardId` means that one of the shard's replicas does not apply
+   * entries in time. A key `shardId.replicaId` means that the replica is damaged.
    */
   #troubled = new Set<string>();
   #mode: DetectorMode | undefined;
@@ -124,8 +124,8 @@ export class EventDetector {
   }
 
   /**
-   * Returns an event when a shard gets a replica that does not keep up, and an event for each damaged replica, because
-   * its disk is suspect.
+   * Returns an event when one of a shard's replicas stops keeping up. Also returns an event for each damaged replica,
+   * because that replica's disk is suspect.
    */
   #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): Command[] {
     const known = this.#troubled;

@@ -1,7 +1,7 @@
 /**
- * Writes the events of shard 0 to the log of the leading master, for operators who read logs instead of `drumline
- * events`. An outage can affect thousands of shards, so the number of lines per kind and minute is limited, and the
- * rest is only counted.
+ * Writes the events of shard 0 to the log of the leading master, for operators who read logs instead of
+ * `drumline events`. An outage can affect thousands of shards, so each kind of event gets a limited number of lines per
+ * minute. Further events are only counted.
  */
 import type { Logger } from "../../shared/env/env.js";
 import type { EventRecord, MasterView, Severity } from "../db/index.js";

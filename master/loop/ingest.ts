@@ -52,13 +52,13 @@ export interface IngestOptions {
   readonly registry: (afterShardId: ShardId) => RegistryView;
   readonly clock: DeploymentClock;
   /**
-   * Silence after which a host is Down. Every reply to a report carries it, and hosts derive their report interval from
-   * it.
+   * How long a host may be silent before it is Down. Every reply to a report carries this value, and hosts derive their
+   * report interval from it.
    */
   readonly downAfterMs: number;
   /**
-   * Returns `MasterView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 for the
-   * host's own setting. Every reply carries it.
+   * Returns `MasterView.snapshotRate`: each host's bandwidth for snapshot transfers in bytes per second, or 0 if each
+   * host uses its own setting. Every reply carries this value.
    */
   readonly snapshotRate: () => number;
   /** The feature level in force, which every reply carries. */
@@ -73,7 +73,7 @@ export interface IngestOptions {
 }
 
 const PULLS_MAX = 32;
-/** If more reports than this wait to be processed, the master does not ask hosts for missing data. */
+/** If more than this many reports are waiting to be processed, the master does not ask hosts for missing data. */
 const WAITING_MAX = 64;
 /** A host that has not answered a request for data within this time no longer counts towards `PULLS_MAX`. */
 const PULL_LEASE_MS = 2_000;
@@ -115,8 +115,9 @@ export class Ingest {
   }
 
   /**
-   * Returns the highest feature level that is safe for hosts from which this master has deltas (partial reports) but no
-   * full report. The level is limited if such a host of an older version was heard in the last `withinMs`.
+   * Returns the highest feature level that is safe for unreported hosts. A host is unreported if this master has deltas
+   * (partial reports) from it, but no full report. The level is limited if an unreported host of an older version was
+   * heard in the last `withinMs`.
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs
@@ -185,7 +186,8 @@ export class Ingest {
 
   /**
    * Processes the queued reports. Yields even before the first step, because hundreds of reports may arrive in one
-   * iteration of the event loop. Otherwise each would be processed on arrival, outside of the time slices.
+   * iteration of the event loop. Without that first yield, each report would be processed on arrival, outside of the
+   * time slices.
    */
   *#readAll(): SteppedComputation<void> {
     while (this.#waiting.length > 0) {
@@ -219,7 +221,7 @@ export class Ingest {
 
   /**
    * Processes a delta, which is a partial report. A delta does not count as a sign of life until this master has a full
-   * report of the host. Otherwise the replicas that the delta omits would look lost.
+   * report of the host. If the delta did count, the replicas that it omits would look lost.
    */
   // biome-ignore lint/correctness/useYield: one step
   *#delta(message: BusMessage): SteppedComputation<void> {

@@ -1,7 +1,7 @@
 /**
  * Records the leader transfers that the masters start by themselves. A new host can attract thousands of leaderships,
  * and their events would push all other events out of the event log. So the first transfer is recorded immediately, and
- * those that follow within a period share one event.
+ * the transfers that follow within one period share a single event.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
@@ -12,7 +12,7 @@ const SHARDS_SHOWN = 10;
 
 /** Creates the events for the leader transfers that the masters start by themselves. */
 export class LeaderTransferEvents {
-  /** The reason of each transfer that has no event yet. */
+  /** The transfers that have no event yet, as a map from the shard to the reason for its transfer. */
   readonly #pending = new Map<ShardId, string>();
   /**
    * The transfers of the last plan. The planner repeats a request until it takes effect, and the repeats must not count
