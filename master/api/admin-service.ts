@@ -1,6 +1,6 @@
 /**
- * The gRPC admin service of a master (proto/master.proto). Every master accepts all calls, and forwards those that only
- * the leader can answer. This file only connects calls with their implementation.
+ * The gRPC admin service of a master (proto/master.proto). Every master accepts all calls, and forwards a call if only
+ * the leader can answer it. This file only connects each call to its implementation.
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
@@ -63,7 +63,7 @@ export interface AdminServiceOptions {
   readonly settings: ReplicaSettings;
   /** The NATS servers of this master. The status reply lists them without their credentials. */
   readonly nats?: readonly string[];
-  /** The default directory for calls that make or list backups and do not name a directory. */
+  /** The default backup directory. A call that makes or lists backups uses it if the call names no directory. */
   readonly backupDir?: string | undefined;
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
   readonly security?: MasterSecurity | undefined;
@@ -79,7 +79,7 @@ export interface MasterSecurity {
 export interface AdminService {
   /** The address that is actually bound. */
   readonly address: string;
-  /** Answers a dashboard query as JSON, from the leading master. Rejects with the errors of the gRPC call. */
+  /** Resolves to the leading master's JSON answer to a dashboard query. Rejects with the errors of the gRPC call. */
   look(question: string): Promise<string>;
   close(): Promise<void>;
 }
@@ -203,7 +203,7 @@ type MutatingCalls =
   | "changeKeyspace"
   | "deleteKeyspace";
 
-/** Calls that change something. */
+/** Returns the handlers of the calls that change something. */
 function mutatingHandlers(
   { env, master, settings }: AdminServiceOptions,
   forwarder: Forwarder,

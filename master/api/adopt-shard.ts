@@ -1,6 +1,6 @@
 /**
- * Puts shards that the masters did not create under their management (adopts them), from the reports of their replicas.
- * This happens in two cases:
+ * Adopts shards: the masters start to manage shards that they did not create. An adoption is based on the reports of
+ * the shard's replicas, and happens in two cases:
  * - The call AdoptShard adopts a shard that was started manually.
  * - When a recovery of the masters ends, all unknown shards are adopted (recovery.ts).
  *
@@ -29,8 +29,8 @@ interface AdoptRequest extends Audit {
 /**
  * Registers a running shard with the masters, which manage it from then on. Rejects with DL_ERR_SHARD_NOT_FOUND if no
  * host runs the shard, with DL_ERR_SHARD_NOT_READY if it has no leader, and with DL_ERR_REJECTED if masters could not
- * manage it: it has no app, or its members are identified by address instead of by host id. A shard that is already
- * known is not an error.
+ * manage it: it has no app, or its members are identified by address instead of by host id. It is not an error if the
+ * masters already know the shard.
  */
 export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;

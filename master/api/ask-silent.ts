@@ -1,6 +1,6 @@
 /**
- * Asks silent hosts which replicas they run. This is done before every admin request that gives up replicas because
- * their hosts are silent.
+ * Asks silent hosts which replicas they run. Some admin requests give up replicas because the replicas' hosts are
+ * silent. The hosts are asked before every such request.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -8,8 +8,8 @@ import { type PlanView, silentMemberHosts } from "../plan/index.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
- * Probes the silent hosts of these shards' members, except for shards that have a leader. Resolves to a new view that
- * includes the results. Rejects with DL_ERR_NOT_LEADER.
+ * Probes the silent hosts that have members of these shards. Shards that have a leader are skipped. Resolves to a new
+ * view that includes the results. Rejects with DL_ERR_NOT_LEADER.
  */
 export async function probeSilentMemberHosts(
   { master, view }: AdminContext,

@@ -1,6 +1,6 @@
 /**
- * Admin calls that start a backup and report its progress, which the leading master answers. This file also has the
- * calls with which the leading master queries the other masters.
+ * Admin calls that start a backup and report its progress. The leading master answers these calls. This file also has
+ * the calls with which the leading master queries the other masters.
  */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
@@ -20,8 +20,8 @@ interface RunRequest {
 }
 
 /**
- * Starts a backup into a directory, and waits for its end unless the request has `detach`. `backupDir` is this master's
- * setting, which applies if the request names no directory.
+ * Starts a backup into a directory, and waits for its end unless the request has `detach`. If the request names no
+ * directory, the backup goes into `backupDir`, which is a setting of this master.
  */
 export async function runBackup({ master }: AdminContext, backupDir: string | undefined, request: RunRequest) {
   const { keep, mastersOnly } = request;
@@ -65,8 +65,8 @@ export async function* downloadBackup(context: AdminContext, mastersOnly: boolea
 }
 
 /**
- * Returns the facts about this master that the leader cannot read from shard 0: the state of its certificates, and the
- * backup that it is running.
+ * Returns the state of this master's certificates, and the backup that this master is running. The leader cannot read
+ * these facts from shard 0.
  */
 function describeMaster({ backups, certificates }: Master) {
   const { expiresAtMs = 0, caExpiresAtMs = 0 } = certificates.own ?? {};

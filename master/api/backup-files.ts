@@ -1,9 +1,10 @@
 /**
  * Calls that list, read and remove stored backups. A backup is stored on the master that was the leader when the backup
- * was made. So the current leader answers for all masters: it queries the others with the calls that have "Own" in
- * their names, such as `listOwnBackups`, which are never forwarded.
+ * was made. So the current leader answers for all masters: it queries the other masters with the calls that have "Own"
+ * in their names, such as `listOwnBackups`. Those calls are never forwarded.
  *
- * Invariant: a file is reported as missing only if the master that stores its backup says so, or if all masters do.
+ * Invariant: a file is reported as missing only if the master that stores the file's backup says so, or if all masters
+ * say so.
  */
 import * as path from "node:path";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
@@ -57,7 +58,9 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
   return `the backups of master ${master.replicaId} are not known: ${errorText(error)}`;
 }
 
-/** Lists this master's backups: those in the directory, and the latest ones that it has made since it started. */
+/**
+ * Lists the backups in the directory on this master, and the latest backups that this master has made since it started.
+ */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");
   if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
@@ -119,8 +122,8 @@ export async function readBackup(master: Master, request: ReadRequest) {
 }
 
 /**
- * Reads a piece of a backup file on this master's disk. Only three kinds of files can be read: a backup's manifest, and
- * the description file and the snapshot file of a shard's export.
+ * Reads a piece of a backup file on this master's disk. Only three kinds of files can be read: a backup's manifest, the
+ * description file of a shard's export, and the snapshot file of a shard's export.
  */
 export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
   if (

@@ -73,8 +73,8 @@ export interface CreateReply {
 export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
-  // A repeated call commits nothing for existing shards, and is answered from this master's replica of shard 0.
-  // Therefore that replica must catch up first.
+  // A repeated call commits nothing for existing shards. Its answer comes from this master's replica of shard 0, so
+  // that replica must catch up first.
   if (first !== undefined) await master.store.catchUp();
   const members = withDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
@@ -109,9 +109,9 @@ function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
 }
 
 /**
- * Fills in the fields that the caller has left out, which `request.defaulted` lists, from the masters' shard defaults.
- * A retried request takes them from `existing`, the spec that its first attempt created. So the retry succeeds even if
- * the defaults have changed since. Throws DL_ERR_INVALID_ARGUMENT.
+ * Fills in the fields that the caller has left out. `request.defaulted` lists these fields, and their values come from
+ * the masters' shard defaults. A retried request instead takes the values from `existing`, the spec that its first
+ * attempt created. So the retry succeeds even if the defaults have changed since. Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function withDefaults(
   request: ShardDefaults & { readonly defaulted?: readonly string[] },
@@ -173,7 +173,8 @@ function shardRequestsOf(request: CreateRequest, members: ShardDefaults, setting
 }
 
 /**
- * Checks the name of a new or renamed shard. A name of digits would be read as an id. Throws DL_ERR_INVALID_ARGUMENT.
+ * Checks the name of a new or renamed shard. A name that has only digits would be mistaken for a shard id. Throws
+ * DL_ERR_INVALID_ARGUMENT.
  */
 export function checkNewName(name: string): void {
   if (/^\d+$/.test(name))
@@ -199,7 +200,7 @@ function membersProblem(members: ShardDefaults): string | undefined {
   return rulesProblem(members);
 }
 
-/** Warns about an even number of votes, which tolerates no more failures than one vote fewer. */
+/** Warns about an even number of votes: the shard would tolerate just as many failures with one vote fewer. */
 export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "voters" | "witnesses">): string[] {
   const votes = voters + witnesses;
   if (votes % 2 === 1) return [];
@@ -208,7 +209,7 @@ export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "vo
   return [`${pluralize(votes, "member votes", "members vote")}: ${now}; with ${votes + 1}, ${survived + 1} may fail`];
 }
 
-/** Settings that are missing (0 in the message) get the master's defaults. */
+/** Returns the request's replica settings. A missing setting (0 in the request) gets the master's default. */
 function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaSettings {
   const given = (key: keyof ReplicaSettings, max: number): number => {
     const value = request.settings?.[key] ?? 0;

@@ -10,7 +10,7 @@ import type { Master } from "../loop/index.js";
 import type { MasterMember } from "../members/index.js";
 
 const FORWARDED = "drumline-forwarded";
-/** Timeout of a forwarded call. It is long enough for a backup. The caller's deadline ends other calls earlier. */
+/** Timeout of a forwarded call. It is long enough for a backup. Other calls end earlier, at the caller's deadline. */
 const TIMEOUT_MS = 600_000;
 
 /** Forwards admin calls from this master to the leading master. */
@@ -105,8 +105,8 @@ export class Forwarder {
 }
 
 /**
- * Replaces `by`, the author that the request claims, with the authenticated name of the caller, so that the history
- * records who has really made a change.
+ * The request's `by` field only claims an author. Replaces that field with the authenticated name of the caller, so
+ * that the history records who has really made a change.
  */
 function signed<Request>(request: Request, { metadata }: Pick<CallContext, "metadata">): Request {
   const [caller] = metadata.get(CALLER_KEY);

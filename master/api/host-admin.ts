@@ -1,7 +1,7 @@
 /**
  * Operator commands for hosts: maintenance, drain, removal, acknowledged loss. Each command is first evaluated with the
- * same rules by which the masters plan repairs and moves. If it would cost a shard its quorum, or could never finish,
- * it is refused unless forced. A dry run only returns the result of this evaluation.
+ * same rules by which the masters plan repairs and moves. A command that would cost a shard its quorum, or that could
+ * never finish, is refused unless it is forced. A dry run only returns the result of this evaluation.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -71,8 +71,8 @@ async function give({ master }: AdminContext, commands: readonly Command[]): Pro
 }
 
 /**
- * Looks up the masters' records of these hosts. Throws if a host is unknown or removed, or if there are none or too
- * many.
+ * Looks up the masters' records of these hosts. Throws if a host is unknown or removed, or if `hostIds` is empty or
+ * names too many hosts.
  */
 export function resolveHostRecords(view: PlanView, hostIds: readonly string[]): Chosen {
   const unique = [...new Set(hostIds)];
@@ -222,8 +222,8 @@ interface LossRequest extends Audit {
 }
 
 /**
- * Declares hosts as lost, or undoes that. Declaring rejects with DL_ERR_REJECTED unless each host is disconnected or
- * down.
+ * Declares hosts as lost, or undoes that declaration. Hosts can be declared lost only if each of them is disconnected
+ * or down. Otherwise the call rejects with DL_ERR_REJECTED.
  */
 export async function acknowledgeLoss(context: AdminContext, request: LossRequest) {
   const { env, view, master } = context;

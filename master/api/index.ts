@@ -1,3 +1,6 @@
-/** Public interface of master/api: the gRPC admin service of a master, and the calls of its planner module. */
+/**
+ * Public interface of master/api: the gRPC admin service of a master, and the code that calls the master's planner
+ * module.
+ */
 export { type AdminService, startAdminService } from "./admin-service.js";
 export { PlannerModulePoller, type PlannerRunner } from "./planner/planner-rounds.js";

@@ -44,7 +44,10 @@ import { checkNewName, checkSpec, chooseReplicaHosts, evenVoteCountWarnings, wit
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
-/** Maximum length of a keyspace's name. It leaves room for the suffix that is appended to name each of its shards. */
+/**
+ * Maximum length of a keyspace's name. The limit leaves space for a suffix, because each shard's name is the keyspace's
+ * name plus a suffix.
+ */
 const NAME_MAX = 120;
 
 interface CreateRequest {
@@ -183,7 +186,7 @@ interface ChangeRequest extends Audit, ShardDefaults {
   readonly allowPause: boolean;
 }
 
-/** When a change is rejected as unsafe, the error quotes the reasons of at most this many shards. */
+/** When a change is rejected as unsafe, the error gives the reason for at most this many shards. */
 const OBJECTIONS_SHOWN = 3;
 
 /**
@@ -289,9 +292,10 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
 }
 
 /**
- * Throws DL_ERR_REJECTED if the shard must not be deleted. That applies if it serves a range of a keyspace's hash
- * slots. It also applies to a retired shard: one that was split, and still forwards calls to its children. As an
- * exception, a retired shard may be deleted if it is unavailable, or if its split has ended and belongs to no keyspace.
+ * Throws DL_ERR_REJECTED if the shard must not be deleted. A shard must not be deleted if it serves a range of a
+ * keyspace's hash slots, or if it is retired. A retired shard was split, and still forwards calls to its children. As
+ * an exception, a retired shard may be deleted if it is unavailable, or if its split has ended and that split belongs
+ * to no keyspace.
  */
 export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailable: boolean): void {
   const split = findRetiringSplit(db, shardId);
@@ -344,8 +348,8 @@ async function checkExistingRanges(
   { master, view: { db } }: AdminContext,
   shardIds: readonly ShardId[],
 ): Promise<string[]> {
-  // Nothing to check if a single shard gets all hash slots. Nor is a check needed here if these shards belonged to a
-  // deleted keyspace and shard 0 remembers their slot ranges, because shard 0 then checks the ranges itself.
+  // Skip the check if a single shard gets all hash slots. Also skip it if these shards belonged to a deleted keyspace
+  // and shard 0 remembers their slot ranges. In that case shard 0 checks the ranges itself.
   if (shardIds.length < 2 || shardIds.some((shardId) => db.formerSlots.has(shardId))) return [];
   const builtIn = new Set(builtinApps().map(({ name }) => name));
   const check = async (shardId: ShardId, at: number): Promise<string[]> => {

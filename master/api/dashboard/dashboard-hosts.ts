@@ -9,15 +9,15 @@ import { parseWholeNumberParam } from "./query-params.js";
 
 const PAGE = 100;
 /**
- * Number of hosts that are processed between two yields to the event loop. It is large to keep the number of batches
- * low: for each batch, `toHostMessages` also iterates over all hosts.
+ * Number of hosts that are processed between two yields to the event loop. The batches are large so that there are few
+ * of them, because `toHostMessages` iterates over all hosts once per batch.
  */
 const HOSTS_AT_ONCE = 128;
 const REASON_LENGTH_MAX = 200;
 
 /**
- * The states of hosts that are not in normal operation, worst first. If not all hosts fit into an answer, the worst
- * ones are shown.
+ * The states of hosts that are not in normal operation, worst first. If not all hosts fit into an answer, the hosts in
+ * the worst states are shown.
  */
 const STATES = [
   ...["down", "refused", "isolated", "cloned", "wiped", "disconnected", "failing", "suspect", "stopping", "unknown"],
@@ -32,7 +32,7 @@ export interface HostCell {
   readonly state: string;
   readonly wanted: string;
   readonly reason: string;
-  /** Version that the host runs; empty = this master has no report of it. */
+  /** The version that the host runs. Empty if this master has no report from the host. */
   readonly version: string;
   /** When the host was started, by the masters' wall clock, in milliseconds since 1970; 0 if unknown. */
   readonly startedAtMs: number;
@@ -43,16 +43,16 @@ export interface HostCell {
   readonly diskFreeBytes: number;
   /** Entries per second that are committed by leaders on this host; 0 for a silent host. */
   readonly writesPerSecond: number;
-  /** Time since its last report. */
+  /** Time since the host's last report. */
   readonly silentMs: number;
 }
 
 /** The hosts that the dashboard's overview shows, each as one cell of its host map. */
 export interface HostCells {
   readonly hosts: readonly HostCell[];
-  /** Number of hosts that are omitted. None of them is in a worse state than those in the list. */
+  /** Number of hosts that are omitted from `hosts`. No omitted host is in a worse state than a listed host. */
   readonly more: number;
-  /** Total of all hosts, including omitted ones. */
+  /** The sum of the write rates of all hosts, including omitted hosts. */
   readonly writesPerSecond: number;
 }
 

@@ -2,8 +2,8 @@
  * Dashboard query about keyspaces: a summary of every keyspace, and for one selected keyspace its object counts, method
  * statistics and pending tasks.
  *
- * Invariant: the answer contains no object state, arguments or error text, because the hosts' reports contain none. It
- * contains object keys only from hosts that allow this.
+ * Invariant: the answer contains no object state, arguments or error text, because the hosts' reports contain none. The
+ * answer contains object keys only from hosts that allow their keys to be shown.
  */
 
 import { OpError } from "../../../shared/errors.js";

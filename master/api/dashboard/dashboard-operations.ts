@@ -8,7 +8,7 @@ const OPEN_MAX = 200;
 const ENDED_MAX = 100;
 const NOTES_MAX = 50;
 
-/** Open operations, oldest first, and the latest finished ones. */
+/** Returns the open operations, oldest first, and the most recently finished operations. */
 export function getOperationPanel({ view, plan }: LeaderState) {
   const open = openOperations(view, plan, OPEN_MAX);
   const ended = view.db.history.slice(-ENDED_MAX).reverse();
@@ -28,10 +28,10 @@ export function operationsOfShard({ view, plan }: LeaderState, shardId: number) 
 }
 
 /**
- * If the operation promotes an existing member, returns how many of its first steps the dashboard hides. Returns 0 for
- * any other operation. A promotion has the same list of steps as the creation of a replica, but skips those that add
- * and fill the replica. A step gets its `expectedCci` only when it becomes the current step. So a past step whose
- * `expectedCci` is still 0 was skipped.
+ * If the operation promotes an existing member, returns how many steps the dashboard hides at the start of the
+ * operation. Returns 0 for any other operation. A promotion has the same list of steps as the creation of a replica,
+ * but skips the steps that add and fill the replica. A step gets its `expectedCci` only when it becomes the current
+ * step. So a past step whose `expectedCci` is still 0 was skipped.
  */
 function skippedCopySteps({ steps, step }: Operation): number {
   const join = steps.findIndex(({ kind }) => kind === "join");

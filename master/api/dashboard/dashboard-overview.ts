@@ -44,7 +44,7 @@ export interface DashboardContext extends LeaderState {
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }
 
-/** Returns the facts about the deployment that the answer to every dashboard query includes. */
+/** Returns basic facts about the deployment. The answer to every dashboard query includes them. */
 export function dashboardHeader({ view, plan, about }: DashboardContext) {
   return {
     ...about,
@@ -62,7 +62,7 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
   // Collect the deployment-wide reasons why the planner does not act. Uneven numbers of leaders or replicas are left
-  // out, because placement rules can make them permanent. Only the `plan` command shows them.
+  // out, because placement rules can make them permanent. Only the `plan` command shows these imbalances.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
     .map(({ waits }) => waitsText(waits));

@@ -35,8 +35,8 @@ const NAMES_MAX = 2_000;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
 /**
- * Answers a dashboard query with JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not
- * found.
+ * Answers a dashboard query with JSON. Rejects with DL_ERR_INVALID_ARGUMENT. Also rejects if a host, shard or keyspace
+ * is not found.
  */
 export async function answerDashboardQuery(dashboard: DashboardContext, question: string): Promise<string> {
   if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
@@ -83,7 +83,7 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
   }
 }
 
-/** Names of all hosts whose ids are in the answer: their label `name`, or their address. */
+/** Returns the names of the hosts whose ids appear in `json`. A host's name is its label `name`, or its address. */
 function* namesIn({ view }: DashboardContext, json: string): SteppedComputation<Record<string, string>> {
   const names: Record<string, string> = {};
   let count = 0;

@@ -21,13 +21,13 @@ const EVENTS_MAX = 50;
 const REASON_LENGTH_MAX = 300;
 
 interface Filter {
-  /** One of ShardState; "trouble" = all that are not healthy; empty = any. */
+  /** A ShardState to match. "trouble" matches all shards that are not healthy, and "" matches any state. */
   readonly state: string;
   readonly search: string;
   readonly hostId: HostId;
 }
 
-/** Orders by load or size, the highest first. */
+/** The load and size figures by which shards can be sorted. The shard with the highest value comes first. */
 const SORTS = {
   writes: (load: ShardLoad) => load.writesPerSecond,
   reads: (load: ShardLoad) => load.readsPerSecond,
@@ -38,9 +38,9 @@ const SORTS = {
 export type ShardSort = keyof typeof SORTS;
 
 interface Wanted extends Filter {
-  /** Only shards with higher ids. Has no effect with `sort`. */
+  /** Selects only the shards whose ids are higher than this id. Has no effect if `sort` is set. */
   readonly after: ShardId;
-  /** Default: sorted by id. */
+  /** The figure to sort by. By default, shards are sorted by id. */
   readonly sort?: ShardSort | undefined;
   readonly limit: number;
 }
@@ -132,7 +132,7 @@ function statusesOf(plan: Plan, ids: ReadonlySet<ShardId>): ReadonlyMap<ShardId,
   return statuses;
 }
 
-/** Collects the first `size` shards by descending value, then by id, without storing the others. */
+/** Keeps only the first `size` of the offered shards, ordered by descending value and then by id. */
 class First {
   readonly #rows: { readonly shardId: ShardId; readonly value: number }[] = [];
   readonly #size: number;
