@@ -1,4 +1,4 @@
-/** Operator command that changes the limits of concurrent work while the masters run. */
+/** Operator command that changes the limits on concurrent work. The masters keep running during the change. */
 
 import { invalid } from "../../shared/input/arguments.js";
 import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/input/bandwidth.js";
@@ -24,9 +24,9 @@ interface LimitsRequest extends Audit {
 }
 
 /**
- * Changes the limits and returns them. A request without new values or `reset` changes nothing. Rejects with
- * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_VERSION if the request changes the limit of the snapshot bandwidth, and
- * the feature level is too low for that.
+ * Changes the limits and returns them. A request that has neither new values nor `reset` changes nothing. Rejects with
+ * DL_ERR_INVALID_ARGUMENT. Rejects with DL_ERR_VERSION if the request changes the snapshot bandwidth limit while the
+ * feature level is too low for that limit.
  */
 export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
   const why = auditText(request);

@@ -6,9 +6,9 @@ import type { MasterView } from "../db/index.js";
 const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
 
 /**
- * Explains what happens to messages when these shards return to an earlier state. Returns one line for each keyspace
- * that contains some of the shards and may have messages between its shards. `consistent` names the keyspaces whose
- * shards the backup saved at the same point in time.
+ * Explains what happens to messages when these shards return to an earlier state. Returns one line for each affected
+ * keyspace. A keyspace is affected if it contains some of these shards and may have cross-shard messages. If
+ * `consistent` names a keyspace, the backup saved that keyspace's shards at the same point in time.
  */
 export function describeMessageRisks(
   db: Pick<MasterView, "keyspaces" | "shards">,

@@ -1,9 +1,9 @@
 /**
- * RecoverShards: restarts each shard that has permanently lost its quorum from one surviving replica. A dry run returns
- * the plan, the expected losses, and a hash of everything on which the plan depends. The actual call must contain this
- * hash, and is executed only if the plan has not changed. It creates one operation per shard in shard 0, which
- * completes without the caller, even if another master takes over (master/plan/repair/shard-recovery.ts). Both the dry
- * run and the actual call first probe the silent hosts.
+ * RecoverShards: recovers shards that have permanently lost their quorum. Each shard restarts from one surviving
+ * replica. A dry run returns the plan, the expected losses, and a hash of everything on which the plan depends. The
+ * actual call must contain this hash, and is executed only if the plan has not changed. For each shard, the call
+ * records one operation in shard 0. The operation completes without the caller, even if another master takes over
+ * (master/plan/repair/shard-recovery.ts). Both the dry run and the actual call first probe the silent hosts.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
@@ -32,7 +32,7 @@ const STILL_RUNNING =
   "if they still run out of the masters' reach, they may keep serving old members of these shards: " +
   "what they acknowledge is lost when they meet a survivor, which then fences them. Make sure that they are off";
 
-/** Maximum number of shards per plan. Further ones are listed, and recovered by the next plan. */
+/** Maximum number of shards per plan. Any further shards are listed, and the next plan recovers them. */
 const SHARDS_MAX = 1_000;
 const OVERRIDE = "to lose what it has, name its host with --give-up";
 
@@ -55,10 +55,10 @@ interface NotNow {
 
 /**
  * Plans the recovery, and starts it unless this is a dry run. Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does
- * not match the current plan, and with DL_ERR_HOLDS_LESS if another survivor has more entries. For explicitly named
- * shards also with DL_ERR_SHARD_NOT_FOUND, DL_ERR_SHARD_NOT_READY (it is not yet clear which members are lost),
- * DL_ERR_REJECTED (the shard has a quorum, or no data is left), DL_ERR_UNSAFE (a silent member runs) or
- * DL_ERR_OPERATION_OPEN. Rejects with DL_ERR_HOST_NOT_FOUND if `giveUp` names an unknown host.
+ * not match the current plan, and with DL_ERR_HOLDS_LESS if another survivor has more entries. If the request names its
+ * shards, the call also rejects with DL_ERR_SHARD_NOT_FOUND, DL_ERR_SHARD_NOT_READY (it is not yet clear which members
+ * are lost), DL_ERR_REJECTED (the shard has a quorum, or no data is left), DL_ERR_UNSAFE (a silent member is still
+ * running) or DL_ERR_OPERATION_OPEN. Rejects with DL_ERR_HOST_NOT_FOUND if `giveUp` names an unknown host.
  */
 export async function recoverShards(context: AdminContext, plan: Plan, request: RecoverRequest) {
   const { env, master } = context;
@@ -107,9 +107,9 @@ function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaI
 }
 
 /**
- * True if the shard should be examined for recovery. This includes shards for which no leader is reported, and which
- * have members on hosts that send no reports. If probes show that those members still run, the shard has not lost
- * its quorum. It is examined nevertheless, so that the operator learns why it cannot be recovered.
+ * True if the shard should be examined for recovery. For example, a shard is examined if it has no reported leader and
+ * has members on silent hosts. If probes show that those members still run, the shard has not lost its quorum. The
+ * shard is examined nevertheless, so that the operator learns why it cannot be recovered.
  */
 function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
   if (health === "quorumLost") return true;
@@ -169,7 +169,8 @@ function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostI
 }
 
 /**
- * Returns the silent hosts of the members that the recoveries exclude. These hosts may still be running the members.
+ * Returns the silent hosts of excluded members: the members that the recoveries exclude from their shards. These hosts
+ * may still be running the excluded members.
  */
 function silentHosts(view: PlanView, recoveries: readonly Recovery[]): HostId[] {
   const silent = recoveries.flatMap(({ loss }) => loss.lost.filter((m) => m.silent).map((m) => m.hostId));
@@ -219,8 +220,8 @@ interface Recovery {
 }
 
 /**
- * The text that an operator reads before confirming a recovery: for each shard the survivor and the losses, then the
- * consequences for all of them.
+ * Returns the text that an operator reads before confirming a recovery. The text lists each shard's survivor and
+ * losses, and then the consequences for all shards.
  */
 function recoveryText(recoveries: readonly Recovery[], hosts: readonly HostId[]): string[] {
   if (recoveries.length === 0) return ["no shard can be recovered: none is known to have lost its quorum permanently"];

@@ -1,7 +1,7 @@
 /**
  * The last step of a recovery of the masters. After shard 0 was reduced to one surviving replica or rebuilt from a
- * backup, the masters change nothing until an operator has compared their state with the hosts' reports and confirms
- * it. Unknown shards are then adopted from the reports of their members.
+ * backup, the masters change nothing until an operator has compared the masters' state with the hosts' reports, and has
+ * confirmed that state. Unknown shards are then adopted from the reports of their members.
  */
 import { OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
@@ -15,9 +15,9 @@ import { type Audit, auditText } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
- * Number of shard ids to skip if hosts are silent when a recovery of the masters is confirmed. Shards that the
- * recovered shard 0 does not know, such as those created after the backup, may exist only on these hosts. Their ids
- * must not be assigned to new shards.
+ * Number of shard ids to skip if hosts are silent when a recovery of the masters is confirmed. The recovered shard 0
+ * may not know some shards, such as those created after the backup. The silent hosts may be the only hosts that have
+ * such shards. The ids of those shards must not be assigned to new shards.
  */
 const IDS_LEFT_OUT = 1_000_000;
 const LINES_MAX = 100;
@@ -30,9 +30,9 @@ interface ConfirmRequest extends Audit {
 }
 
 /**
- * Throws DL_ERR_REJECTED if shard 0 was rebuilt and no operator has confirmed that yet. Must be called before every
- * command that depends on the masters' knowledge of shards: until the confirmation, an id or a name that seems free may
- * belong to a shard that was created after the backup.
+ * Throws DL_ERR_REJECTED if shard 0 was rebuilt and no operator has confirmed the rebuilt state yet. Must be called
+ * before every command that depends on the masters' knowledge of shards: until the confirmation, an id or a name that
+ * seems free may belong to a shard that was created after the backup.
  */
 export function checkRecoveryConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
@@ -105,7 +105,7 @@ function silentHosts({ db, detector }: PlanView): HostRecord[] {
   return [...db.hosts.values()].filter((h) => !h.removed && detector.hosts.get(h.hostId)?.fresh !== true);
 }
 
-/** Shards that hosts report but that are missing in shard 0. */
+/** Returns the ids of the shards that are reported by hosts but are missing from shard 0. */
 function unknownIds({ db, reports }: PlanView): Set<ShardId> {
   return new Set([...reports.shardIds()].filter((shardId) => db.shards.get(shardId) === undefined));
 }

@@ -1,8 +1,8 @@
 /**
- * The admin calls that restore a backup into a new keyspace or a new single shard, which the code calls a "copy"
- * (master/db/state/restored-keyspaces.ts). The caller has the backup, and uploads each shard to the host that the
- * RestoreCopy reply names. The caller repeats RestoreCopy until the restore is complete, so an interrupted restore can
- * be continued.
+ * The admin calls that restore a backup into a new keyspace or a new single shard. The code calls such a keyspace or
+ * shard a "copy" (master/db/state/restored-keyspaces.ts). The caller has the backup, and uploads each shard to the host
+ * named in the RestoreCopy reply. The caller repeats RestoreCopy until the restore is complete, so an interrupted
+ * restore can be continued.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -33,7 +33,10 @@ import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, chooseReplicaHosts } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
-/** Maximum length of a keyspace's name. It leaves room for the suffix that is appended to name each of its shards. */
+/**
+ * Maximum length of a keyspace's name. The limit leaves space for a suffix, because each shard's name is the keyspace's
+ * name plus a suffix.
+ */
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
@@ -51,9 +54,10 @@ interface CopyRequest extends Audit, ShardDefaults {
 }
 
 /**
- * Starts, continues or finishes a restore into a new keyspace or shard, and returns its progress. Rejects with
- * DL_ERR_KEYSPACE_EXISTS or DL_ERR_SHARD_EXISTS unless the name is free or belongs to the same unfinished restore, and
- * with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or DL_ERR_VERSION.
+ * Starts, continues or finishes a restore into a new keyspace or shard, and returns its progress. The name must be free
+ * or belong to the same unfinished restore. Otherwise the call rejects with DL_ERR_KEYSPACE_EXISTS or
+ * DL_ERR_SHARD_EXISTS. It can also reject with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or
+ * DL_ERR_VERSION.
  */
 export async function restoreCopy(
   context: AdminContext,
@@ -140,8 +144,8 @@ function hasLostItsHost(view: PlanView, { shardId, bootstrap }: ShardRecord): bo
 
 /**
  * Returns the command that deletes an unfinished restore after one of its shards is lost. All shards of the restore are
- * deleted, because the other shards refer to the lost shard by its id. That is safe, because no client has seen them
- * yet.
+ * deleted, because the other shards refer to the lost shard by its id. The deletion is safe, because no client has seen
+ * these shards yet.
  */
 function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
   const reason = "a host of the unfinished copy is lost, and its restore begins again";
@@ -152,8 +156,8 @@ function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRe
 
 /**
  * Chooses the host of each shard's first replica. That replica receives the backup's data. The function chooses hosts
- * for all voters of the shard, which proves that they fit. Among these hosts it takes the one that has the fewest first
- * replicas so far.
+ * for all voters of the shard, which proves that all voters can be placed. Among these hosts it takes the host that has
+ * the fewest first replicas so far.
  */
 function* firstPlaces(
   view: PlanView,
@@ -164,8 +168,8 @@ function* firstPlaces(
   const chosen: ReplicaLocation[] = [];
   const load = ({ hostId }: ReplicaLocation): number => chosen.filter((place) => place.hostId === hostId).length;
   for (let at = 0; at < count; at++) {
-    // The argument `false` excludes silent hosts. A restore loads the data into only one replica, but it is not
-    // complete until the shard has all its voters. So it needs a running host for each voter.
+    // The argument `false` excludes silent hosts. A restore loads the data into only one replica, but the restore is
+    // not complete until the shard has all its voters. So each voter needs a running host.
     const places = chooseReplicaHosts(view, spec, seed + at, false);
     chosen.push(places.reduce((best, place) => (load(place) < load(best) ? place : best)));
     yield;
@@ -189,15 +193,14 @@ function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confi
 
 interface ResumeRequest extends Audit {
   readonly name: string;
-  /** The name under which the restored keyspace becomes an ordinary keyspace. If "", it is only resumed. */
+  /** The name under which the restored keyspace becomes an ordinary keyspace. If "", the keyspace is only resumed. */
   readonly promoteAs: string;
   readonly dryRun: boolean;
 }
 
 /**
- * Resumes the alarms and messages of a restored keyspace, which starts paused, and optionally promotes it to an
- * ordinary keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a
- * shard.
+ * A restored keyspace starts paused. Resumes its alarms and messages, and optionally promotes it to an ordinary
+ * keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard.
  */
 export async function resumeCopy({ env, master, view }: AdminContext, request: ResumeRequest) {
   const { name, promoteAs } = request;
@@ -206,7 +209,7 @@ export async function resumeCopy({ env, master, view }: AdminContext, request: R
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   const state = keyspaceRestoreStateOf(record, shards);
   // An ordinary keyspace cannot be promoted. It may be resumed, however, because `keyspace create --existing` can build
-  // one from restored shards whose alarms and messages are still paused.
+  // an ordinary keyspace from restored shards whose alarms and messages are still paused.
   if (state === "" && promoteAs !== "")
     throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);

@@ -1,6 +1,6 @@
 /**
- * RestoreShards: brings back shards of which no member has data any more, from the directory of a backup. It creates an
- * operation per shard in shard 0, which completes without the caller (master/plan/repair/restore.ts).
+ * RestoreShards: restores shards from a backup directory when none of their members has data any more. For each shard,
+ * the call records an operation in shard 0. The operation completes without the caller (master/plan/repair/restore.ts).
  */
 
 import * as path from "node:path";
@@ -46,7 +46,7 @@ interface Exported {
 /**
  * Plans the restore of each shard, and starts it unless this is a dry run. Rejects with DL_ERR_INVALID_ARGUMENT if the
  * directory cannot be used. If the request names its shards, it also rejects with the errors of `planRestore` and of
- * reading an export. Otherwise a shard with such an error is skipped.
+ * reading an export. If the request names no shards, a shard with such an error is skipped.
  */
 export async function restoreShards(context: AdminContext, plan: Plan, request: RestoreRequest) {
   const { env, master } = context;
@@ -66,7 +66,7 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
     const from = isUploaded ? uploadPlaceholderPath(shardId) : path.join(directory, `shard-${shardId}`);
     const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
-      // For an upload the caller makes this check, because only the caller has the backup's manifest.
+      // For an upload, the caller checks for later splits, because only the caller has the backup's manifest.
       if (!isUploaded) checkNotSplitSince(shardId, childrenIn(view.db), manifest);
       const restorePlan = planRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
       const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);

@@ -1,6 +1,6 @@
 /**
  * Operator commands for operations, shards and the scheduler: cancel, hold, delete, change, move, scrub, pause. Each
- * one is recorded with its reason and author.
+ * command is recorded with its reason and author.
  */
 
 import { OpError } from "../../shared/errors.js";
@@ -25,7 +25,7 @@ interface CancelRequest extends Audit {
 
 /**
  * Cancels an open operation. Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate
- * state. An operation that has already ended is not an error.
+ * state. It is not an error if the operation has already ended.
  */
 export async function cancelOperation({ env, master, view }: AdminContext, request: CancelRequest) {
   const { operationId, holdMs } = request;
@@ -143,8 +143,8 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
     const reason = `${lines.join("; ")}: ${auditText(request)}`;
-    // The command carries a revision even if the caller gave none. Otherwise it could revert a change that was
-    // committed after `view` was taken.
+    // The command carries a revision even if the caller gave none. Without a revision, the command could revert a
+    // change that was committed after `view` was taken.
     const revision = request.revision === 0 ? shard.specRevision : request.revision;
     await master.store.commit({ kind: "changeSpec", shardId, spec, revision, reason, atMs });
     master.loop.poke();
@@ -179,7 +179,7 @@ interface MoveRequest extends Audit {
 
 /**
  * Starts an operation that moves a replica to another host. Rejects with the errors of `requestMove`, and with
- * DL_ERR_UNSAFE if the placement gets worse, unless forced.
+ * DL_ERR_UNSAFE if the move makes the placement worse and is not forced.
  */
 export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
@@ -213,7 +213,7 @@ export async function moveLeader({ env, master, view }: AdminContext, request: L
     const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
     await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
   }
-  // Record the request even if the leader is already on the chosen host, so that balancing does not move it away.
+  // Record the request even if the leader is already on the chosen host, so that balancing keeps the leader there.
   if (!dryRun) master.loop.requestLeader(shardId, replicaId);
   return { replicaId, leads, plan: [...lines] };
 }
@@ -235,8 +235,8 @@ function scrubProgress(master: Master) {
 }
 
 /**
- * Releases the replicas that a scrub has quarantined because their states had diverged. Those that are still
- * members run again. Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined.
+ * Releases the replicas that a scrub has quarantined because their states had diverged. The released replicas run again
+ * if they are still members. Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined.
  */
 export async function releaseQuarantine(
   { env, master, view }: AdminContext,

@@ -15,8 +15,8 @@ interface DefaultsRequest extends Audit, ShardDefaults {
 }
 
 /**
- * Changes the shard defaults and returns them. A request without new values or `reset` changes nothing. Rejects with
- * DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the feature level is too low for shard defaults.
+ * Changes the shard defaults and returns them. A request that has neither new values nor `reset` changes nothing.
+ * Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the feature level is too low for shard defaults.
  */
 export async function setShardDefaults(
   { env, master, view }: AdminContext,

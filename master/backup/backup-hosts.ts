@@ -1,4 +1,4 @@
-/** Makes the calls to hosts that one backup needs. Chooses a replica for each call, and caches the connections. */
+/** Calls hosts on behalf of one backup. Chooses a replica for each call, and caches the connections. */
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/hosts/export-client.js";
@@ -14,9 +14,9 @@ import type { ConsistentCutCalls, Pin } from "./keyspace-cut.js";
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
 /**
- * Timeout of one call, as a fraction of `holdMs`, which is the longest time for which shards block incoming messages
- * during a backup (keyspace-cut.ts). Each step of that protocol gets a third of `holdMs`, so a tenth per call lets a
- * step try three replicas.
+ * Timeout of one call, as a fraction of `holdMs`. During a backup, shards block incoming messages for at most `holdMs`.
+ * Each step of the protocol in keyspace-cut.ts gets a third of `holdMs`. With a tenth per call, a step can try three
+ * replicas.
  */
 const ATTEMPT_SHARE = 1 / 10;
 
@@ -28,12 +28,12 @@ export interface ExportSource {
 }
 
 /**
- * An export source for an earlier state of a shard, which a host has retained (pinned) so that it is consistent with
- * the states of the keyspace's other shards (keyspace-cut.ts).
+ * An export source for an earlier state of a shard. A host has retained (pinned) that state, so that the export is
+ * consistent with the states of the keyspace's other shards (keyspace-cut.ts).
  */
 export type PinnedSource = ExportSource & Pin;
 
-/** Makes the calls to hosts that a backup needs. For each call it chooses one of the shard's replicas. */
+/** Calls hosts on behalf of a backup. For each call it chooses one of the shard's replicas. */
 export class BackupHosts {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
@@ -57,7 +57,7 @@ export class BackupHosts {
     return { hostId, stream: () => this.#stream(exports, shardId, 0) };
   }
 
-  /** Like `present`, for the replica on this host. */
+  /** Like `present`, but exports from the shard's replica on the host `hostId`. */
   on(shardId: ShardId, hostId: HostId): ExportSource {
     const hostIds = this.#running(shardId).map((replica) => replica.hostId);
     return this.present(
@@ -93,7 +93,7 @@ export class BackupHosts {
     if (silent.signal.aborted) throw new OpError("DL_ERR_TIMEOUT", `the host has sent nothing for ${EXPORT_MS} ms`);
   }
 
-  /** True if a host outside `hostIds` runs a replica of the shard that has data. */
+  /** True if the shard has a running replica with data on a host that is not in `hostIds`. */
   hasOther(shardId: ShardId, hostIds: readonly HostId[]): boolean {
     return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
   }

@@ -1,7 +1,7 @@
 /**
  * Runs the backups of the leading master. A backup into a directory continues even if its caller disconnects, whereas a
- * download then fails. Only one backup runs at a time. The master remembers the latest backups in memory. The durable
- * records are in the backups' directories and in shard 0 (backup-results.ts).
+ * download fails if its caller disconnects. Only one backup runs at a time. The master remembers the latest backups in
+ * memory. The durable records are in the backups' directories and in shard 0 (backup-results.ts).
  */
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
@@ -63,7 +63,7 @@ export class BackupOperations {
     this.#results = new BackupResults(parts.env, parts.store);
   }
 
-  /** The history of full backups (those of all shards), whichever master has made them. */
+  /** The history of the full backups made by any master. A full backup covers all shards. */
   get history(): BackupHistory {
     return this.#results.history;
   }
@@ -102,7 +102,8 @@ export class BackupOperations {
   }
 
   /**
-   * Starts a backup. `targetOf` creates its destination from its id. Throws DL_ERR_NOT_LEADER or DL_ERR_SYSTEM_BUSY.
+   * Starts a backup. `targetOf` creates the backup's destination from the backup's id. Throws DL_ERR_NOT_LEADER or
+   * DL_ERR_SYSTEM_BUSY.
    */
   begin(mastersOnly: boolean, targetOf: (id: string) => BackupTarget): BackupOperation {
     const context = this.#context();
@@ -122,7 +123,7 @@ export class BackupOperations {
     const masterId = context.store.replicaId;
     const record: BackupRecord = { id, masterId, directory, startedAtMs, endedAtMs: 0, error: "" };
     // The start of the backup is recorded only after shard 0 is exported. Otherwise that export would list this backup
-    // as running, and masters that are rebuilt from it would consider the backup interrupted.
+    // as running, and masters rebuilt from the export would consider the backup interrupted.
     const onMastersSaved = (): void => void (mastersOnly || this.#results.record(record));
     const end = async (outcome: NonNullable<BackupOperation["outcome"]>): Promise<BackupResult> => {
       await this.#record(record, mastersOnly, outcome);
@@ -151,7 +152,7 @@ export class BackupOperations {
     }
   }
 
-  /** Returns a sample of the keys of a shard's objects, which it gets from one of the shard's replicas. */
+  /** Asks one of the shard's replicas for a sample of the shard's object keys. */
   async someKeys(shardId: ShardId): Promise<string[]> {
     const { env, view, access, signal } = this.#context();
     const hosts = new BackupHosts(view, access, signal, env.timers);
@@ -163,8 +164,8 @@ export class BackupOperations {
   }
 
   /**
-   * Records the backup results that shard 0 lacks, such as the failure of a backup whose master has stopped. The leader
-   * calls this in each cycle of its loop.
+   * Records the backup results that are still missing from shard 0, such as the failure of a backup whose master has
+   * stopped. The leader calls this in each cycle of its loop.
    */
   settle(): void {
     const { env } = this.#parts;

@@ -1,8 +1,8 @@
 /**
  * Records in shard 0 the results of full backups, which cover all shards (master/db/state/backups.ts).
  *
- * Shard 0 may be unable to accept a result, because the feature level is below 4 or there is no quorum. Invariant: this
- * master then still includes the result in its history, and proposes it again.
+ * Shard 0 may be unable to accept a result, because the feature level is below 4 or there is no quorum. Invariant: in
+ * that case, this master still includes the result in its own history, and proposes the result again.
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";

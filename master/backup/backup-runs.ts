@@ -2,9 +2,9 @@
  * Manages the backups in a backup directory: their names, their manifests, and the removal of old backups. The code
  * calls one stored backup a "run".
  *
- * Invariant: a backup is removed only if enough newer backups replace it. A backup of shard 0 alone never replaces a
- * backup that has other shards. An incomplete backup replaces only another incomplete backup, and only for the shards
- * that it contains.
+ * Invariant: a backup is removed only if enough newer backups replace it. A backup that contains only shard 0 never
+ * replaces a backup that has other shards. An incomplete backup replaces only another incomplete backup, and only for
+ * the shards that the newer backup contains.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -18,11 +18,11 @@ export interface BackupEntry {
   readonly hostId: string;
   /** True if this master has read the export back, and found it intact. */
   readonly checked: boolean;
-  /** Why the export failed or is invalid; empty = it is valid. */
+  /** Why the export failed or is invalid. Empty if the export is valid. */
   readonly error: string;
 }
 
-/** The content of backup.json, which is written last, and lists what a backup contains and what has failed. */
+/** The content of backup.json. That file is written last, and lists what a backup contains and what has failed. */
 export interface Manifest {
   /**
    * Name of the backup's directory. A downloaded backup has no directory on the master, so only this field records the
@@ -134,7 +134,7 @@ export async function readManifest(files: Files, directory: string): Promise<Bac
   return bytes && parseManifest(new TextDecoder().decode(bytes));
 }
 
-/** Undefined if the text is not a manifest. */
+/** Parses the content of backup.json. Returns undefined if the text is not a manifest. */
 export function parseManifest(text: string): BackupSummary | undefined {
   let parsed: unknown;
   try {
@@ -180,7 +180,7 @@ export interface StoredBackupSummary {
   readonly state: string;
   readonly mastersOnly: boolean;
   readonly saved: number;
-  /** Number of shards that the backup should have; 0 if an interrupted backup has not recorded it. */
+  /** Number of shards that the backup should have; 0 if an interrupted backup has not recorded this number. */
   readonly shards: number;
 }
 
@@ -214,7 +214,10 @@ export async function listStoredBackups(files: Files, directory: string, depth =
   return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** The backup that has just been made, and the number to keep, from which `prune` decides which backups to remove. */
+/**
+ * The backup that has just been made, and how many backups to keep. `prune` uses both to decide which backups to
+ * remove.
+ */
 export interface JustMadeBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
@@ -230,7 +233,10 @@ export interface PrunableBackup {
   readonly name: string;
   readonly mastersOnly: boolean;
   readonly complete: boolean;
-  /** Removes the backup. A failure resolves to false for a backup on another master, and rejects for a local one. */
+  /**
+   * Removes the backup. If the removal fails, resolves to false for a backup on another master, and rejects for a local
+   * backup.
+   */
   remove(): Promise<boolean>;
 }
 
@@ -240,10 +246,10 @@ export function isBackupName(name: string): boolean {
 
 /**
  * Removes old backups after a complete backup, and returns their names. It keeps the newest `made.keep` complete
- * backups of the same kind (full, or masters only), and removes the backups that are older than these, except that a
- * backup of the masters only never causes the removal of a full one. That applies both to the directory `base` and to
- * other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the clock may have
- * been set back.
+ * backups of the same kind (full, or masters only), and removes all older backups. As an exception, a masters-only
+ * backup never causes the removal of a full backup. These rules apply both to the backups in the directory `base` and
+ * to the backups on other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the
+ * clock may have been set back.
  */
 export async function prune(
   files: Files,
@@ -296,8 +302,8 @@ export async function pruneIncomplete(files: Files, base: string, made: JustMade
 }
 
 /**
- * Lists the backups in `base`, oldest first. `present` has the names of a backup's exports, and `intact` has those that
- * its manifest lists without an error.
+ * Lists the backups in `base`, oldest first. `present` has the names of a backup's exports, and `intact` has the names
+ * in `present` that the backup's manifest lists without an error.
  */
 async function runsIn(files: Files, base: string) {
   const runs: (PrunableBackup & { readonly present: readonly string[]; readonly intact: readonly string[] })[] = [];

@@ -1,8 +1,8 @@
 /**
  * Prevents a backup and a split from overlapping. A backup's export of shard 0 records which shard serves which range
- * of hash slots. A split changes these ranges, which must not happen while the other shards are exported. Also, masters
- * that are rebuilt from a backup with an unfinished split would abort that split, although its new ranges may have been
- * published since.
+ * of hash slots. A split changes these ranges, and they must not change while the other shards are exported. Also,
+ * masters that are rebuilt from a backup with an unfinished split would abort that split, although the split's new
+ * ranges may have been published after the backup.
  */
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -33,8 +33,8 @@ export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
 }
 
 /**
- * Returns the entry, marked as failed if one of these splits makes its export unusable. That applies to the exports of
- * shard 0, of a shard that was being split, and of its children.
+ * Returns the entry, marked as failed if one of these splits makes its export unusable. A split affects the exports of
+ * shard 0, of the shard that was being split, and of that shard's children.
  */
 export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: BackupEntry): BackupEntry {
   const isPart = ({ shardId, children }: SplitRecord): boolean =>
@@ -50,7 +50,7 @@ export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: Bac
  * split that happened after the backup. A parent that is restored with its objects would accept commands for the same
  * keys as its children.
  *
- * `childrenOf` has the children of each shard that a split has retired by now. `retired` lists the shards that were
+ * `childrenOf` maps each shard that is now retired by a split to its children. `retired` lists the shards that were
  * already retired in the backup.
  */
 export function checkNotSplitSince(

@@ -28,7 +28,7 @@ export interface BackupTarget {
   /** Number of shards that are saved at the same time. */
   readonly atOnce: number;
   begin(plan: BackupStartInfo): Promise<void>;
-  /** Saves and checks one shard, replacing an earlier attempt. */
+  /** Saves and checks the export of one shard, replacing the export of an earlier attempt. */
   save(shardId: ShardId, source: ExportSource): Promise<Index>;
   /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
   finish(manifest: Manifest): Promise<readonly string[]>;

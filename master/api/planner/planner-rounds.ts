@@ -1,6 +1,6 @@
 /**
- * A planner module is the operator's own code that chooses the hosts for shards. The leading master asks it once per
- * interval of the hosts' reports, and passes the answer to the leader loop, which plans and starts the moves.
+ * A planner module is the operator's own code that chooses the hosts for shards. The leading master asks the module
+ * once per host report interval, and passes the answer to the leader loop, which plans and starts the moves.
  *
  * Invariants: the loop never waits for the module. An answer is valid only in the term in which it was requested, and
  * only until the module fails. Consecutive failures are recorded as a single event.
@@ -31,7 +31,7 @@ export interface PlannerRunner {
    * settle.
    */
   ask(input: PlannerInput): Promise<unknown>;
-  /** Ends the module, whatever it is doing. The next call loads it again. */
+  /** Stops the planner module, whatever it is doing. The next call of `ask` loads the module again. */
   stop(): void;
 }
 
@@ -46,12 +46,15 @@ export class PlannerModulePoller {
   /** Timer for the next call of the planner module, or for the deadline of the current call. */
   #timer: TimerHandle | undefined;
   #closed = false;
-  /** Cache of the shards that the planner module places; valid as long as the state of shard 0 has this `revision`. */
+  /**
+   * Caches the shards that are placed by the planner module. The cache is valid as long as the state of shard 0 has
+   * this `revision`.
+   */
   #chosen: { readonly revision: number; readonly shards: readonly ShardRecord[] } = { revision: -1, shards: [] };
 
   /**
-   * If `runner` is undefined, no planner module is configured. This class then only reports a problem if some shards
-   * need the module.
+   * If `runner` is undefined, no planner module is configured. All that this class then does is to report a problem if
+   * some shards need the module.
    */
   constructor(master: Master, runner: PlannerRunner | undefined) {
     this.#master = master;
@@ -83,7 +86,7 @@ export class PlannerModulePoller {
     const { loop, slicer } = this.#master;
     const view = loop.view();
     const plan = loop.lastPlan;
-    // Do not ask the planner module without the reports of all hosts, because it would decide on wrong facts.
+    // Ask the planner module only when all hosts have reported. Otherwise it would base its answer on wrong facts.
     if (view === undefined || plan === undefined || !view.detector.mayPlan) {
       loop.setPlannerAnswer(NOTHING);
       this.#runner?.stop();
@@ -148,9 +151,9 @@ export class PlannerModulePoller {
   }
 
   /**
-   * Records a failure or a recovery of the planner module as an event. Whether the module had failed before is read
-   * from the last such event in shard 0, and not from this master's memory. So a new leader also records the recovery
-   * from a failure that its predecessor saw.
+   * Records a failure or a recovery of the planner module as an event. To learn whether the module had failed before,
+   * this method reads the last such event in shard 0, and not this master's memory. So a new leader records the
+   * recovery even if the previous leader saw the failure.
    */
   async #record({ problem }: PlannerModuleResult): Promise<void> {
     const { store, options } = this.#master;
