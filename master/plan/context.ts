@@ -43,7 +43,7 @@ export class PlanContext {
   readonly #incoming = new Map<HostId, number>();
   /**
    * For each host, the sum of the ids of the open operations that add a replica to it. The sum changes whenever such an
-   * operation begins or ends, which shows that the host makes progress.
+   * operation begins or ends, and a change shows that the host makes progress.
    */
   readonly #incomingIds = new Map<HostId, number>();
   /** The number of open repairs that bring a large shard to each host. */
@@ -64,8 +64,9 @@ export class PlanContext {
   #additions: ReplicaAdditions | undefined;
   #retired: RetiredShardCounts | undefined;
   #restraints: readonly PlanningRestriction[] | undefined;
-  /** The number of repairs in flight, and how much they count against the limits (their weight, transfer-weight.ts). */
+  /** The number of repairs in flight. */
   repairsOpen = 0;
+  /** The total weight of the repairs in flight: how much they count against the limits (transfer-weight.ts). */
   repairsWeight = 0;
   /** The hosts that are slow, and should not lead shards as long as faster hosts can. */
   readonly slow: SlowHosts;
@@ -106,7 +107,7 @@ export class PlanContext {
   /**
    * True if the operation has been stuck at one step for `downMs` without transferring data, for example because its
    * shard has lost its quorum. Such an operation no longer counts towards the limits on concurrent repairs and moves.
-   * Otherwise a few stuck shards would block all repairs.
+   * If it still counted, a few stuck shards would block all repairs.
    */
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
@@ -133,15 +134,18 @@ export class PlanContext {
     this.memory.startCooldown(["unhealthyReplica", hostId, this.host(hostId)?.incarnation?.counter], failCoolMaxMs);
   }
 
-  /** True for `failCoolMaxMs` after `markUnhealthyReplica`, or until the host's process restarts. */
+  /**
+   * True if `markUnhealthyReplica` was called for the host within the last `failCoolMaxMs`, and the host's process has
+   * not restarted since.
+   */
   hadUnhealthyReplica(hostId: HostId): boolean {
     return this.memory.isCooling(["unhealthyReplica", hostId, this.host(hostId)?.incarnation?.counter]);
   }
 
   /**
-   * True if the host should get no new replicas if possible: it has recently failed, adding a replica to it has
-   * recently failed, or it has recently had an unhealthy replica. Such a host is the last choice for a repair, and
-   * balancing must not bring back the replicas that have just left it.
+   * True if new replicas should avoid this host where possible. That is the case if the host has recently failed,
+   * adding a replica to it has recently failed, or it has recently had an unhealthy replica. Such a host is the last
+   * choice for a repair, and balancing must not bring back the replicas that have just left it.
    */
   isAvoided(hostId: HostId): boolean {
     const host = this.host(hostId);
@@ -165,7 +169,7 @@ export class PlanContext {
     return this.view.detector.hosts.get(hostId);
   }
 
-  /** Why other hosts cannot reach this host although masters hear it; empty = they can. */
+  /** Returns why other hosts cannot reach this host although the masters hear it. Empty if they can reach it. */
   whyIsolated(hostId: HostId): string {
     const host = this.host(hostId);
     return host?.state === "Isolated" ? host.reason : "";
@@ -250,13 +254,16 @@ export class PlanContext {
     return shard.holdUntilMs > this.view.wallClockMs ? { kind: "held", reason: shard.holdReason } : undefined;
   }
 
-  /** Returns why balancing must skip the shard (a hold, or a `balance` placement rule), or undefined if it need not. */
+  /** Returns why balancing must skip the shard: a hold, or a `balance` placement rule. Undefined if neither applies. */
   heldBack(shard: ShardRecord): BalancingExclusion | undefined {
     const balance = shard.spec.placement.length === 0 ? "on" : this.rules(shard.spec).balance;
     return balance === "on" ? this.holdOf(shard) : { kind: "balanceRule", balance };
   }
 
-  /** True if the replica's state differs from the majority's. It must not serve, and nothing may be copied from it. */
+  /**
+   * True if the replica's state differs from the majority's. Such a replica must not serve, and nothing may be copied
+   * from it.
+   */
   isQuarantined(shardId: ShardId, replicaId: ReplicaId): boolean {
     return this.view.db.quarantines.get(shardId)?.replicaIds.includes(replicaId) === true;
   }
@@ -337,7 +344,7 @@ export class PlanContext {
     return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }
 
-  /** Counts a repair in `incomingLarge` of its target host, if the repair transfers a large shard. */
+  /** If the repair transfers a large shard, adds one to the `incomingLarge` count of the target host `to`. */
   countSnapshotTransfer({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
     if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }

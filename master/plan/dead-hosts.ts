@@ -1,9 +1,10 @@
 /**
  * Removes hosts that are down and have no replicas, if the setting `removeDownAfter` asks for that.
  *
- * Invariant (M20 in the simulator): a removal cannot be undone. So this master must have seen the host down and empty
- * for the whole period, without any reason to doubt its view, such as an outage or a maintenance. Any such doubt
- * restarts the period, and so does a change of the leading master.
+ * A removal cannot be undone. So this master must have seen the host down and empty for the whole period, without any
+ * reason to doubt its view, such as an outage or a maintenance. Any such doubt restarts the period, and so does a
+ * change of the leading master. The simulator checks this invariant as M20
+ * (test/sim/system/invariants/m20-automatic-removal.ts).
  */
 import { durationText } from "../../shared/text/duration.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -45,7 +46,7 @@ function isDeadAndEmpty(ctx: PlanContext, { hostId, removed }: HostRecord): bool
   const host = ctx.host(hostId);
   if (removed || host?.state !== "Down" || ctx.replicaCount(hostId) > 0) return false;
   // A host stays Down until it reports, so it may be running again without a connection to NATS. The probe of its API
-  // port shows that.
+  // port shows whether the host is running.
   return host.apiProbe === undefined || host.apiProbe.kind === "unanswered";
 }
 

@@ -1,8 +1,8 @@
 /**
- * Removes the records of deleted shards from shard 0, which would otherwise grow forever. A record is removed only when
- * every host that could still have the shard's data is reporting, has listed its stored replicas, and has had none of
- * this shard for `forgetMs`. That delay ensures that no old request can still arrive. If the record were removed too
- * early, a returning host would keep data that nothing ever deletes.
+ * Removes the records of deleted shards from shard 0, which would otherwise grow forever. Before a record is removed,
+ * every host that could still have the shard's data must meet three conditions: the host is reporting, it has listed
+ * its stored replicas, and it has had no replica of this shard for `forgetMs`. That delay ensures that no old request
+ * can still arrive. If the record were removed too early, a returning host would keep data that nothing ever deletes.
  */
 
 import { pluralize } from "../../shared/text/count.js";
@@ -58,7 +58,7 @@ interface AbsentHosts {
    * known to have that shard.
    */
   readonly lost: ReadonlySet<HostId>;
-  /** True if a host that is neither gone nor lost has not listed its stored replicas. No record is removed then. */
+  /** True if some host outside `gone` and `lost` has yet to list its stored replicas. No record is removed then. */
   readonly isAnyAwaited: boolean;
 }
 

@@ -6,7 +6,8 @@
  * the shards in `Plan.waiting`, shard-checks.ts decides when they are checked again. A new leading master checks all
  * shards.
  *
- * Invariant: a shard is skipped only if plan() has found it idle or merely waiting since the last change of its inputs.
+ * Invariant: a shard is skipped only if plan() has checked the shard after its inputs last changed, and found it idle
+ * or merely waiting.
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareByTableOrder, type HostRecord, type MasterView } from "../db/index.js";
@@ -16,8 +17,8 @@ import type { Plan, PlanView } from "./types.js";
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
 const SWEEP = 200;
 /**
- * The list of shards to check has at most `FEW` entries, or 1/`PART` of all shards if that is more. Beyond that, all
- * shards are checked.
+ * The list of shards to check is limited to `FEW` entries or 1/`PART` of all shards, whichever is larger. If the list
+ * would exceed that limit, all shards are checked.
  */
 const FEW = 4_096;
 const PART = 32;
@@ -43,8 +44,8 @@ export class DirtyShards {
   readonly #sweep: number;
   #swept: ShardId = 0;
   /**
-   * The waiting shards of the last plan that the next pass may skip (shard-checks.ts). Pass them to the planner as
-   * `PlanView.waiting`.
+   * The shards that were waiting in the last plan, and that the next pass may skip (shard-checks.ts). Pass them to the
+   * planner as `PlanView.waiting`.
    */
   waiting: Plan["waiting"];
 

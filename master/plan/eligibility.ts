@@ -3,7 +3,7 @@
  * optional transfer needs a perfectly healthy target, while a leader that must step down accepts almost any target. The
  * shard's placement rule for leaders is checked separately, by `isPreferredLeader`.
  *
- * docs/internals/masters.md shows the same table, and a test compares the two.
+ * docs/internals/masters.md also shows the table `LEADER_ELIGIBILITY`, and a test compares the two copies.
  */
 import type { HostId } from "../../shared/types/ids.js";
 import type { ShardSpec } from "../db/index.js";
@@ -25,8 +25,8 @@ export type LeaderTransferPurpose =
   | "cutOff";
 
 /**
- * Whether a member may become the leader. "second" and "last" make it a second or last choice: they allow the transfer,
- * but only if there is no better member.
+ * Whether a member may become the leader. The values "second" and "last" make the member a second or last choice: they
+ * allow the transfer, but only if there is no better member.
  */
 export type Eligibility = "yes" | "second" | "last" | "no";
 
@@ -94,7 +94,7 @@ export function findMemberLeaderConcern(
 
 /**
  * Ranks a member that may lead; lower is better. The result is 0 without any concern, 1 for a second choice, 2 for a
- * last choice, and 3 for both.
+ * last choice, and 3 if the member has concerns of both kinds.
  */
 export function leaderCandidatePenalty(
   ctx: PlanContext,

@@ -17,8 +17,8 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
 }
 
 /**
- * Returns the hosts that report but have recently failed to exchange Raft messages with some peers, each with those
- * peers. A broken link is listed under only one of its two hosts.
+ * Returns the hosts that are reporting, but have recently failed to exchange Raft messages with some peers. Each host
+ * maps to those peers. A broken link is listed under only one of its two hosts.
  */
 export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly HostId[]> {
   return hostsWithBrokenLinks(new PlanContext(view, view.detector.effectiveMs, 0));

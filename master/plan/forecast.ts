@@ -74,8 +74,8 @@ export function* forecastDrain(
       found.blocked.push({ shardId, text: why });
       continue;
     }
-    // A shard with a temporary obstacle (`passing`) can change later. So check for it, too, that the members can be
-    // placed.
+    // A shard with a temporary obstacle (`passing`) can change later. So also check that the members of such a shard
+    // can be placed.
     const held = { shard, members: facts?.members ?? shard.bootstrap };
     const voting = facts === undefined ? shard.bootstrap.map(({ hostId }) => hostId) : remainingVoterHosts(facts);
     const isPlaced = placeAll({ ctx, held, voting, found }, moving);
@@ -186,8 +186,8 @@ export function forecastSpecChange(view: PlanView, shard: ShardRecord, spec: Sha
       const slot = role === "nonVoting" ? nonVoterSlots.missing.at(n - wanted) : undefined;
       const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, ...ADMIN_LIMITS });
       if (!("place" in placement)) {
-        // A `replica:` group in the placement rules may be defined before any host with its labels has joined. So a
-        // missing host for a slot with such filters counts as a temporary obstacle.
+        // A `replica:` group in the placement rules may be defined before any host with its labels has joined. So if
+        // the slot has such label filters, the lack of a host counts as a temporary obstacle.
         const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
         tellUnplaced({ lines, against }, `${wanted - n} of role ${role} cannot be placed`, { ...placement, temporary });
         break;
@@ -247,7 +247,7 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
   return findings;
 }
 
-/** Returns the shards that would lose their quorum while these hosts are down, except those that have none now. */
+/** Returns the shards that have a quorum now, but would lose it while these hosts are down. */
 export function* forecastQuorumLoss(
   view: PlanView,
   nowMs: number,

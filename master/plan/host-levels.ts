@@ -1,12 +1,12 @@
 /**
- * Derives from the versions of the hosts how high the feature level may rise. From FIRST_LEVEL_REQUIRING_HOSTS on, a
- * level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries of
- * object shards that it does not understand, and could then become the leader with a stale state.
+ * Determines how high the feature level may rise, given the versions of the hosts. From FIRST_LEVEL_REQUIRING_HOSTS on,
+ * a level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries
+ * of object shards that it does not understand, and could then become the leader with a stale state.
  *
  * Invariants: the level never rises above the level of any host that has a member or may get one. A silent host with
  * members counts as old, because it may return with any version. A host gets no replicas if it is below the current
- * level, or too old to work with this version (outside the upgrade window). Its reports are still accepted, so that it
- * is not mistaken for a dead host.
+ * level, or too old to work with this version (outside the upgrade window). The reports of such a host are still
+ * accepted, so that the host is not mistaken for a dead host.
  */
 import {
   FEATURE_LEVEL,
@@ -26,8 +26,8 @@ const ANY_HOST = FIRST_LEVEL_REQUIRING_HOSTS - 1;
 const NAMED_MAX = 5;
 
 /**
- * The highest feature level that the hosts allow. Until the first host reports, it stays below the levels that need the
- * support of the hosts, so that hosts of an older version can still join new masters.
+ * The highest feature level that the hosts allow. Until the first host reports, the result stays below the levels that
+ * need the support of the hosts, so that hosts of an older version can still join new masters.
  */
 export function maxFeatureLevelOfHosts(view: FeatureLevelView): number {
   let lowest: number | undefined;
@@ -64,7 +64,7 @@ export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): st
   return `holds back feature level ${FEATURE_LEVEL}: ${todo}`;
 }
 
-/** One line for each different `hostFeatureLevelNote`, with the Raft addresses of its hosts. */
+/** Returns one line per distinct `hostFeatureLevelNote`, with the Raft addresses of the hosts that have that note. */
 export function featureLevelNoteLines(view: FeatureLevelView): string[] {
   const notes = new Map<string, string[]>();
   for (const { hostId, raftAddress } of view.db.hosts.values()) {

@@ -45,8 +45,8 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
 }
 
 /**
- * Plans the command that clears the "lost" flag of hosts that report again. The detection of outages ignores a silent
- * host with this flag, so without the command their next silence would not count.
+ * Plans the command that clears the "lost" flag of hosts that report again. Outage detection ignores a silent host that
+ * has this flag. So if the flag stayed set, the host's next silence would not count.
  */
 function returns(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;

@@ -1,8 +1,8 @@
 /**
  * Checks the results of the leadership transfers that balancing has requested. A transfer has failed if its target does
  * not lead after `retryMs`, or stops leading within `coolMs` although the masters did not ask for that. The target's
- * host then gets no leaders for a backoff time that grows with each failure. Otherwise a host that refuses its leaders,
- * or gives them back, would interrupt shards forever.
+ * host then gets no leaders for a backoff time that grows with each failure. Without the backoff, a host that refuses
+ * leaderships, or gives them back, would interrupt shards forever.
  *
  * A restart of the host, or the end of its maintenance, clears its backoff.
  */
@@ -27,7 +27,10 @@ function currentBackoffs(ctx: PlanContext): Map<HostId, LeaderBackoff> {
   return new Map([...ctx.memory.leaderBalance.backoffs].filter(isRemembered));
 }
 
-/** Starts a backoff for each host of `eligible` to which a transfer has failed. No transfer may be in flight. */
+/**
+ * Starts a backoff for each `eligible` host that was the target of a failed transfer. Call this function only while no
+ * transfer is in flight.
+ */
 export function updateLeaderBackoffs(
   ctx: PlanContext,
   eligible: ReadonlySet<HostId>,
@@ -53,8 +56,8 @@ function recordFailure(ctx: PlanContext, backoffs: Map<HostId, LeaderBackoff>, t
   const { shardId, hostId, atMs } = transfer;
   const last = backoffs.get(hostId);
   const lastMs = last === undefined ? 0 : last.untilMs - last.sinceMs;
-  // Transfers that were requested before the last backoff began belong to the failure that caused it, so they do not
-  // lengthen the backoff again.
+  // A transfer that was requested before the last backoff began does not lengthen the backoff again. Such a transfer is
+  // part of the same failure that caused the backoff.
   const isNew = last === undefined || atMs > last.sinceMs;
   const forMs = isNew ? Math.min(Math.max(retryMs, BACKOFF_FACTOR * lastMs), timing.failCoolMaxMs) : lastMs;
   if (isNew) backoffs.set(hostId, { sinceMs: ctx.nowMs, untilMs: ctx.nowMs + forMs });

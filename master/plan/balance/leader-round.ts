@@ -21,7 +21,7 @@ import { LeaderTally, type ShardLeadership } from "./leader-tally.js";
 
 /**
  * A log is slow if one write takes at least this long, which is half of the default election timeout. An election needs
- * at least two writes to the log, one after the other, so it would time out.
+ * at least two writes to the log, one after the other, so with a slow log the election would time out.
  */
 const SLOW_LOG_MS = 250;
 
@@ -119,9 +119,9 @@ export class LeaderBalancingRun {
   }
 
   /**
-   * Chooses the shard whose leadership `from` passes to `to`. It prefers the shard that evens out its balancing group
-   * the most, which is the group in which the leader count of `from` exceeds that of `to` by the most. Among equals, it
-   * prefers the shard with the least load.
+   * Chooses the shard whose leadership `from` passes to `to`. Prefers the shard that evens out its balancing group the
+   * most, measured as the group's leaders on `from` minus its leaders on `to`. In a tie, prefers the shard with the
+   * least load.
    */
   chooseShard(
     tally: LeaderTally,
@@ -161,8 +161,8 @@ export class LeaderBalancingRun {
 
 /**
  * True if at least half of the voters have a slow log, and the host of one of those voters is overloaded. A leadership
- * transfer needs an election, and their votes would become durable only after that election has timed out. So a
- * transfer could leave the shard without a leader until the overload ends.
+ * transfer needs an election, and the votes of the slow voters would become durable only after that election has timed
+ * out. So a transfer could leave the shard without a leader until the overload ends.
  */
 function hasOverloadedLogs(ctx: PlanContext, { voters }: ShardFacts): boolean {
   const slow = voters.filter(({ hostId }) => (ctx.current.of(hostId)?.load.diskWriteMs ?? 0) >= SLOW_LOG_MS);

@@ -1,4 +1,4 @@
-/** Counts the leaders of a set of shards by host: of all shards, or of one group (see `createBalanceGroupNamer`). */
+/** Counts the leaders on each host, for all shards or for one balancing group (see `createBalanceGroupNamer`). */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
@@ -12,8 +12,8 @@ export interface ShardLeadership {
   readonly leader: LeaderClaim;
   readonly group: LeaderTally;
   /**
-   * The hosts to which the leadership could move: those of the other voters that may get leaders, except hosts that
-   * would break the shard's `leader` placement rule.
+   * The hosts to which the leadership could move. Each of them runs another voter of the shard, and may get leaders. A
+   * host is left out if the move would break the shard's `leader` placement rule.
    */
   readonly targets: readonly HostId[];
   isTransferred: boolean;
@@ -82,7 +82,7 @@ export class LeaderTally {
   /**
    * Returns a threshold: moving a leader from `from` to any host whose leader count is below the threshold does not
    * make the tally less even. A move is harmless in two cases. Either the receiver has fewer leaders than `from`, or
-   * both hosts stay within a fixed band around the mean, which is as wide as the tolerance.
+   * both hosts stay within a fixed band around the mean. The band is as wide as the tolerance.
    *
    * For example, with a mean of 80 the tolerance is 4, and the band is 78 to 82. If `from` has 79 leaders, the
    * threshold is 82.

@@ -1,7 +1,7 @@
 /**
  * Transfers leaderships away from hosts that are drained, in maintenance or stopping, before the host becomes
- * unavailable. This needs no operation: it changes no membership, can be repeated at any time, and depends on the
- * current state only.
+ * unavailable. Such a transfer needs no operation (a change in several steps): it changes no membership, can be
+ * repeated at any time, and depends on the current state only.
  */
 
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
@@ -54,7 +54,7 @@ export function* moveLeadersOffSlowHosts(ctx: PlanContext): SteppedComputation<r
   return actions;
 }
 
-/** Asks the leader to transfer its leadership to the best voter whose host is accepted by `fits`. */
+/** Asks the leader to transfer its leadership to the best voter. Only hosts that `fits` accepts are considered. */
 export function transferLeader(
   ctx: PlanContext,
   facts: ShardFacts,

@@ -24,21 +24,24 @@ export function hostsInService(ctx: PlanContext): HostRecord[] {
 export interface ShardMoveHistory {
   /**
    * The hosts that the shard was recently moved away from, according to the history of operations. Balancing does not
-   * move it back to them, so that an operator's move is not undone.
+   * move the shard back to these hosts, so that an operator's move is not undone.
    */
   readonly from: ReadonlySet<HostId>;
   /** True if the shard's last move is too recent for another one. */
   readonly isCooling: boolean;
 }
 
-/** Recent moves by shard. Taken from the history of operations, so that a new leading master knows them too. */
+/**
+ * Returns the recent moves of each shard. They are read from the history of operations, so that a new leading master
+ * knows them too.
+ */
 export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHistory> {
   const { db, wallClockMs, config } = ctx.view;
   const moved = new Map<ShardId, { from: Set<HostId>; isCooling: boolean }>();
   /**
-   * The hosts that a drain or repair has taken replicas from since the operation being visited. (The loop visits the
-   * newest operations first.) Such a host has to be filled again, so it may also get back the shards that were once
-   * moved away from it.
+   * The loop below visits the newest operations first. This set holds the hosts that lost replicas in a drain or repair
+   * later than the loop's current operation. Such a host has to be filled again, so it may also get back the shards
+   * that were once moved away from it.
    */
   const emptied = new Set<HostId | undefined>();
   for (const operation of db.history.toReversed()) {
@@ -120,8 +123,9 @@ export function mayMoveForBalance(
 }
 
 /**
- * True if the new host matches each `replica:` group of the placement rules that the non-voting member's current host
- * matches. Always false for a shard with a `cover` rule, which ties members to their hosts.
+ * Compares the current host of a non-voting member with its new host `to`. True if `to` matches every `replica:`
+ * placement group that the current host matches. Always false for a shard with a `cover` rule, which ties members to
+ * their hosts.
  */
 function fillsSameSlots(ctx: PlanContext, spec: ShardSpec, hostId: HostId, to: HostRecord): boolean {
   const { groups, cover } = ctx.rules(spec);

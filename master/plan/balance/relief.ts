@@ -1,11 +1,11 @@
 /**
  * Moves replicas away from hosts whose disk or heap use is above the "relief" threshold (placement/resources.ts),
- * before these hosts start to refuse writes. The code calls this relief.
+ * before these hosts start to refuse writes. These moves are called "relief".
  *
- * Unlike balancing, relief does not wait until all hosts have been healthy for a while, nor for dead hosts, nor for
- * repairs that find no host. It moves only replicas that free the scarce resource, and only as many as are needed. A
- * move never worsens the shard's spread over failure domains. Relief moves a shard only if all of its members are live,
- * because the shard's quorum would otherwise depend on the new member.
+ * Unlike balancing, relief does not wait until all hosts have been healthy for a while. Dead hosts do not delay relief,
+ * and neither do repairs that find no host. Relief moves only replicas that free the scarce resource, and only as many
+ * as are needed. A move never worsens the shard's spread over failure domains. Relief moves a shard only if all of its
+ * members are live, because the shard's quorum would otherwise depend on the new member.
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -58,7 +58,7 @@ export function* moveReplicasOffFullHosts(
 /**
  * True if the host's shortage may be temporary, so that no replica should move yet. Incoming transfers, splits and
  * snapshots briefly need more space than they keep. A host that already reports a full disk or heap cannot wait for
- * them to finish.
+ * that work to finish.
  */
 function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;
@@ -101,7 +101,7 @@ function* unload(
     yield;
     if (!capacity.isAbove(from, resource, "relief", freedBytes)) break;
     const move = moveAway(unloading, shardId);
-    // Many shards have the same obstacle.
+    // Keep each obstacle only once, because many shards have the same obstacle.
     if ("obstacle" in move) obstacles.set(JSON.stringify(move.obstacle), move.obstacle);
     else {
       actions.push(move);

@@ -1,8 +1,8 @@
 /**
  * Detects slow hosts, so that their leaders can be moved away. A host is slow if its log writes or its event loop have
- * been much slower than those of the other hosts for a while. Its leaders move only to hosts that are known to be
- * faster, and its replicas stay. After a longer time at normal speed the host is no longer slow, and balance-leaders.ts
- * gives it leaders again. If all hosts are equally slow, none counts as slow.
+ * been much slower than those of the other hosts for a while. The leaders of a slow host move only to hosts that are
+ * known to be faster. Its replicas do not move. After a longer time at normal speed the host is no longer slow, and
+ * balance-leaders.ts gives it leaders again. If all hosts are equally slow, none counts as slow.
  *
  * Slow hosts are determined once per pass (PlanContext.slow). They are remembered between passes, so that a host near
  * the limit does not flap between slow and normal. A new leading master starts without this memory.
@@ -26,7 +26,10 @@ const PACES: readonly { readonly of: keyof Pace; readonly least: number; readonl
 ];
 /** Below this latency a host is never considered slow. */
 const FLOOR_MS = 50;
-/** A host is slow above `FACTOR` × the median of all hosts, and has recovered below half of that. */
+/**
+ * A host is slow if its latency is above `FACTOR` × the median of all hosts. The host has recovered when its latency is
+ * below half of that limit.
+ */
 const FACTOR = 4;
 /**
  * Leaders move only if at most one in `SHARE` hosts is slow. Otherwise the remaining hosts would be overloaded next.
@@ -37,7 +40,7 @@ const SHARE = 3;
 export interface SlowHosts {
   /** Slow hosts, with the reason. */
   readonly hosts: ReadonlyMap<HostId, string>;
-  /** If so many hosts are slow that no leaders are moved, a message that says so. Otherwise empty. */
+  /** A message that says that no leaders are moved because too many hosts are slow. Empty if that is not the case. */
   readonly tooMany: string;
 }
 
@@ -89,8 +92,8 @@ function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; rea
 
 /**
  * Returns the median of the values that are at least `least`. For an even number of values it is the lower of the two
- * middle values. With the higher one, the slower of only two hosts would be compared with itself, and could never count
- * as slow.
+ * middle values. If the higher value were used and there were only two hosts, the slower host would be compared with
+ * itself, and could never count as slow.
  */
 function middleOf(values: readonly number[], least: number): number {
   const known = values.filter((value) => value >= least).sort((a, b) => a - b);
