@@ -4,8 +4,8 @@
  *
  * A restart is always safe (same id, same data set, same host), so it is allowed during a large outage, too. The
  * masters' own record of the members may be outdated. So a replica is treated as a zombie only if the shard's leader
- * confirms that it is not a member, with a membership that is at least as new as the replica's own. A zombie is stopped
- * immediately, and its data is removed after `zombieHoldMs`.
+ * confirms that the replica is not a member. The leader's membership must also be at least as new as the replica's own.
+ * A zombie is stopped immediately, and its data is removed after `zombieHoldMs`.
  */
 import type { HostAction } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -18,8 +18,8 @@ import type { PlannedAction } from "./types.js";
 import type { Wait, ZombieKeptReason } from "./waits.js";
 
 /**
- * The result of a rule that needs no operation: its actions, their descriptions for the status, and what it is waiting
- * for.
+ * The result of a planner rule that works without an operation. It holds the rule's actions, their descriptions for the
+ * status, and what the rule is waiting for.
  */
 export interface HousekeepingResult {
   readonly actions: readonly PlannedAction[];
@@ -64,19 +64,21 @@ function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaI
   return reports.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
 }
 
-/** The arguments of `buildRetriedRequest`. `text` is the reason to show, and `key` begins the request id. */
+/** The arguments of `buildRetriedRequest`. */
 export interface HousekeepingRequest {
   readonly ctx: PlanContext;
   readonly shard: Pick<ShardRecord, "shardId">;
   readonly hostId: HostId;
   readonly replicaId: ReplicaId;
+  /** The reason to show for the request. */
   readonly text: string;
+  /** The prefix of the request id. */
   readonly key: string;
 }
 
 /**
- * Builds a request to a host, for work that is not part of an operation. An operation would count the attempts. Here
- * the attempt number is derived from the elapsed time instead, and put into the request id. A new attempt begins every
+ * Builds a request to a host, for work that is not part of an operation. There is no operation to count the attempts,
+ * so the attempt number is derived from the elapsed time, and put into the request id. A new attempt begins every
  * `retryMs` × 8, and each time the host starts.
  */
 export function buildRetriedRequest(
@@ -87,9 +89,9 @@ export function buildRetriedRequest(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.memory.requestedSince(shard.shardId, `${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // A host executes each request id only once. So the id includes the term, which distinguishes it from another
-  // master's attempts. It also includes the start time, which distinguishes it from an earlier request with the same
-  // purpose.
+  // A host executes each request id only once. So the id includes the term, to distinguish this request from another
+  // master's attempts. The id also includes the start time, to distinguish this request from an earlier one with the
+  // same purpose.
   const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return buildHostRequestAction(ctx, {
     hostId,
@@ -142,8 +144,8 @@ function isHoldOver(ctx: PlanContext, shard: ShardRecord, { hostId, replicaId }:
   const { db, config, wallClockMs } = ctx.view;
   const { zombieHoldMs } = config.timing;
   if (ctx.memory.member(shard.shardId, replicaId).hasLasted(`zombieOn:${hostId}`, zombieHoldMs)) return true;
-  // A failing host never reports for that long without a break, so the timer above would never expire, and the host
-  // would load the replica again at each start. For such a host, measure the time from the shard's last operation.
+  // A failing host never reports for `zombieHoldMs` without a break, so the timer above would never expire, and the
+  // host would load the replica again at each start. For such a host, measure the time from the shard's last operation.
   if (ctx.host(hostId)?.fails !== true || shard.operationId !== 0) return false;
   const last = db.history.findLast(({ shardId }) => shardId === shard.shardId);
   return last === undefined || wallClockMs - last.updatedAtMs >= zombieHoldMs;

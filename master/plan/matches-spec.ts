@@ -1,6 +1,6 @@
 /**
- * A fast check of whether a shard matches its spec and has no leftover replicas. That is true for nearly all shards,
- * and a planning pass cannot afford to derive the full facts for each of 300,000 shards. If the result is true,
+ * A fast check of whether a shard matches its spec and has no leftover replicas. Nearly all shards pass this check, and
+ * a planning pass cannot afford to derive the full facts for each of 300,000 shards. If the result is true,
  * applyShardRules must report a healthy shard and no action (a test compares the two). A result of false only means
  * that the full check is needed.
  */
@@ -39,8 +39,8 @@ interface Around {
 }
 
 /**
- * True if the replica runs on its original data set, on a host that is not full. In addition, it must be the leader, or
- * else its leader must hear from it and it must be caught up.
+ * True if the replica runs on its original data set, on a host that is not full. If the replica is not the leader, it
+ * must also be caught up, and the leader must hear from it.
  */
 function isFine({ ctx, shard, leader }: Around, replicaId: ReplicaId, hostId: HostId): boolean {
   const dataSetId = ctx.steadyDataSet(hostId);

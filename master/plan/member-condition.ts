@@ -16,7 +16,7 @@ export type MemberCondition =
   | "refused"
   /** The member's host reports a fault that keeps the replica from running. */
   | "faulty"
-  /** The member's host is silent, but not for long enough that the member counts as lost. */
+  /** The member's host is silent, but the silence is still too short for the member to count as lost. */
   | "silent"
   /** The member's host is Down, and the shard's leader does not hear from the member either. */
   | "down"
@@ -29,7 +29,7 @@ export type MemberCondition =
 
 /**
  * True if the member currently applies no entries or serves no requests. False for a member that is merely slow, and
- * for a member with damaged data that still serves.
+ * for a member that still serves although its data is damaged.
  */
 export function makesNoProgress({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
   return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;

@@ -6,9 +6,9 @@
  * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
  * neither live nor lost, and the planner waits.
  *
- * The functions named `track…` run timers (memory.ts). A timer is reset by any check of the shard that does not call
- * its function, so the conditions around these calls are part of the rules. This code runs for every member of every
- * unhealthy shard, so the steps fill in one shared object instead of each allocating a result.
+ * The functions named `track…` run timers (memory.ts). If a check of the shard does not call one of these functions,
+ * that function's timer is reset. So the conditions around these calls are part of the rules. This code runs for every
+ * member of every unhealthy shard, so the steps fill in one shared object instead of each allocating a result.
  */
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
@@ -45,7 +45,7 @@ export interface MemberFacts {
   readonly condition: MemberCondition;
   /**
    * True if the member runs, its leader hears from it, and it is caught up. Only live members count towards a quorum
-   * (simulator invariant M1).
+   * (simulator invariant M1, test/sim/system/invariants/m01-keep-quorum.ts).
    */
   readonly live: boolean;
   /** True for a new member that has received its snapshot, but is not live yet because it is still restoring it. */
@@ -151,7 +151,7 @@ export function mayRemoveBeforeReplacement(member: MemberFacts): boolean {
 
 // Step 1: the condition
 
-/** Creates the member's facts with its condition. The fields that later steps decide get their neutral values. */
+/** Creates the member's facts with its condition. Later steps decide some fields, which start with neutral values. */
 function describeCondition(scope: MemberFactsInput, evidence: MemberEvidence, role: Role): DraftFacts {
   const { replicaId, hostId, isLeader, info, seenByLeader } = evidence;
   const condition = conditionOf(scope, evidence);
@@ -220,9 +220,9 @@ function isWiped({ ctx, shard }: MemberFactsInput, { replicaId, hostId }: Member
 
 /**
  * Returns the replica's problem with applying entries. A replica that cannot apply an entry reports "stuck" if it knows
- * of no other voter that has applied that entry, for example because it cannot ask the voters during an upgrade. If the
- * leader's report shows that the leader has applied the entry, the entry is not the cause. The replica is then at
- * fault, and counts as "stalled".
+ * of no other voter that has applied that entry, for example because it cannot ask the voters during an upgrade. But if
+ * the leader's report shows that the leader has applied the entry, then the entry is not the cause of the problem. The
+ * replica is then at fault, and counts as "stalled".
  */
 function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
   const trouble = info?.trouble;
@@ -238,7 +238,7 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   const isNonVoter = facts.role === "nonVoting";
   const caughtUp = evidence.isLeader || isCaughtUp(scope, evidence, isNonVoter);
   // A new member acknowledges its snapshot before it has restored it, so it looks caught up although it can neither
-  // serve nor lead yet. Only for a large shard does the planner wait for the restore: a small snapshot is restored
+  // serve nor lead yet. The planner waits for the restore only if the shard is large: a small snapshot is restored
   // before the member's host reports again.
   facts.restoring = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
   // A stalled voter (one that applies no entries) continues to acknowledge entries, so it stays live. A stalled
@@ -256,8 +256,8 @@ function isCaughtUp(
   if (leader === undefined || seenByLeader === undefined || seenByLeader.match === 0) return false;
   // `behindMs` is set if the member has been missing committed entries for unusually long, or if it started with an
   // empty log and still lacks entries that were committed then. A new member can be only a few entries behind and still
-  // need a long time, if those entries are large and its link is slow. Promoting it before it has them would delay
-  // commits.
+  // need a long time, if those entries are large and its link is slow. Promoting the member before it has those entries
+  // would delay commits.
   if (isNew && isNonVoter && seenByLeader.behindMs !== undefined) return false;
   return seenByLeader.match + ctx.view.config.catchUpEntries >= leader.info.commit;
 }
@@ -298,8 +298,8 @@ function findEviction(
   facts: MemberFacts,
 ): EvictionReason | undefined {
   const { ctx } = scope;
-  // Update these two timers even if an earlier eviction reason applies, so that they do not start again when that
-  // reason ends.
+  // Run the timers behind `isOverdue` and `isStranded` even if an eviction reason with higher priority applies, so that
+  // the timers do not start again when that reason ends.
   const isOverdue = facts.trouble !== undefined && trackApplyTrouble(scope, evidence, facts.trouble);
   const isStranded = facts.condition === "silent" && trackStranded(ctx, evidence);
   if (ctx.host(facts.hostId)?.fails === true) return "hostFailing";
@@ -310,9 +310,10 @@ function findEviction(
 }
 
 /**
- * True if the member must be replaced because it lags. It has failed for a long time to catch up with the entries that
- * its leader had committed, and no snapshot will get it there soon enough. Its host is then marked as unhealthy. A
- * member that an operation is adding is judged in repair/bad-target.ts instead.
+ * True if the member must be replaced because it lags. That means that the member has failed for a long time to catch
+ * up with the entries that its leader had committed, and that no snapshot will let it catch up soon enough. The
+ * member's host is then marked as unhealthy. If an operation is adding the member, repair/bad-target.ts judges the
+ * member instead.
  *
  * Once the result is true, it stays true while the shard has an operation. Otherwise a member that catches up for a
  * moment would cancel its own replacement, and the next replacement would begin from the start.
@@ -354,16 +355,16 @@ function trackApplyTrouble(
   if (info === undefined) return false;
   const { kind, servesOn } = trouble;
   // Damaged data does not heal, so there is no grace period. The exception is `servesOn`: a damaged replica still
-  // serves if no other voter is healthy. A leader in that state cannot send a snapshot to a replacement, so in that
-  // case all members stay.
+  // serves if no other voter is healthy. A leader with `servesOn` cannot send a snapshot to a replacement, so all
+  // members stay while the shard has such a leader.
   if (kind === "damaged") return servesOn !== true && leader?.info.trouble?.servesOn !== true;
   const timers = ctx.memory.member(info.shardId, info.replicaId);
   // A stuck replica counts as at fault only while the leader's report shows that the leader has applied the entry (see
   // `troubleOf`). Each membership change causes a planning pass without that report. Keep the timer running through
-  // such a pass, or it would start again.
+  // such a pass, or the timer would restart from zero.
   if (kind === "stuck" && leader === undefined) timers.keep("troubled");
-  // Do not replace a stuck member here, nor a slow member that is no voter. Do not replace a slow leader either: if the
-  // load of leading makes it slow, the next leader would be just as slow.
+  // Do not replace a stuck member here, or a slow member that is not a voter. Do not replace a slow leader either: if
+  // the load of leading makes it slow, the next leader would be just as slow.
   if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
   // Do not replace a slow member during an overload. Some replica is then always the slowest, and copying the shard to
   // a replacement would only add to the load.

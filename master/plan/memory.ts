@@ -1,6 +1,6 @@
 /**
  * What the planner remembers between passes: one typed record for the cluster, and one for each host, shard and member
- * that has something to remember. A new leading master starts without any record.
+ * about which there is something to remember. A new leading master starts without any record.
  *
  * A timer measures for how long a condition has been true. It keeps running as long as every check of its owner (the
  * cluster, host, shard or member) finds the condition again. A pass that skips a shard does not reset the shard's
@@ -55,8 +55,8 @@ type MemberCooldown = "restarted" | "chosenToLead" | "hotShardMoved";
 type DepartureCooldown = "replica" | "leader";
 
 /**
- * A value that identifies one occurrence of a condition, for example the Raft term in which it holds. A timer starts
- * again when its epoch changes.
+ * A value that identifies one occurrence of a condition, for example the Raft term in which the condition holds. A
+ * timer starts again when its epoch changes.
  */
 type Epoch = number | string | undefined;
 
@@ -75,26 +75,28 @@ export interface ProgressRecord {
   readonly updatedMs: number;
   /** The current step of the operation that adds the member; 0 for a member that is not being added. */
   readonly step: number;
-  /** The last reported position (match index and snapshot bytes sent), and when it last changed in either direction. */
+  /** The last reported match index. Together, `match` and `sentBytes` are the member's position. */
   readonly match: number;
+  /** The last reported number of snapshot bytes sent. */
   readonly sentBytes: number;
+  /** When the position last changed, in either direction. */
   readonly movedMs: number;
   /**
    * True if the member's progress is judged. False while the member keeps up, or while so many hosts fail that no
    * single member is at fault.
    */
   readonly isMeasured: boolean;
-  /**
-   * The best position so far: `furthestBytes` is the most snapshot bytes sent, and `smallestGap` the fewest entries
-   * behind. `gainedMs` is when that position last improved. Sending the same snapshot again does not improve it.
-   */
+  /** The highest number of snapshot bytes sent so far. */
   readonly furthestBytes: number;
+  /** The smallest number of entries by which the member has been behind so far. */
   readonly smallestGap: number;
+  /** When `furthestBytes` or `smallestGap` last improved. Sending the same snapshot again is not an improvement. */
   readonly gainedMs: number;
   /** The last time at which a lack of progress was not the member's fault. */
   readonly excusedMs: number;
-  /** An estimate of the bytes that the member has received, and the time at which the first of them arrived. */
+  /** An estimate of the bytes that the member has received. */
   readonly doneBytes: number;
+  /** When the first of the `doneBytes` arrived. */
   readonly firstBytesMs: number | undefined;
   readonly notLiveSinceMs: number;
 }
@@ -110,8 +112,8 @@ interface ShardMemory {
   readonly timers: Timers<ShardTimer>;
   members?: Map<ReplicaId, MemberMemory>;
   /**
-   * For each pending request that is not part of an operation, when it was first planned. The key is the part of the
-   * request id that stays the same across attempts.
+   * The time at which each pending request was first planned. Only requests outside an operation are listed. The key is
+   * the part of the request id that stays the same across attempts.
    */
   requests?: Map<string, number>;
 }
@@ -147,7 +149,7 @@ export interface LeaderTransfer {
   readonly atMs: number;
 }
 
-/** The time in which a host gets no leaders, because transfers to it have failed. */
+/** A period during which a host gets no leaders, because leadership transfers to that host have failed. */
 export interface LeaderBackoff {
   readonly sinceMs: number;
   readonly untilMs: number;
@@ -160,8 +162,8 @@ export interface LeaderBalanceMemory {
   readonly watched: readonly LeaderTransfer[];
   readonly backoffs: ReadonlyMap<HostId, LeaderBackoff>;
   /**
-   * A fingerprint of the last round's inputs, if that round found nothing to do and nothing to wait for. Rounds are
-   * skipped while the inputs stay the same, unless the CPU load of the hosts has been uneven for `calmMs`.
+   * A fingerprint of the last round's inputs. It is set only if that round found nothing to do and nothing to wait for.
+   * Rounds are skipped while the inputs stay the same, unless the CPU load of the hosts has been uneven for `calmMs`.
    */
   readonly balancedAt: string | undefined;
   readonly waits: readonly Wait[];
@@ -230,8 +232,8 @@ export class ConditionTimers<Name extends string> {
   }
 
   /**
-   * Keeps a running timer through a pass that cannot evaluate its condition. Returns its epoch, which is the value that
-   * was given to `run`.
+   * Keeps a timer running through a pass that cannot evaluate the timer's condition. Returns the timer's epoch, which
+   * is the value that was given to `run`.
    */
   keep(name: Name): Epoch {
     const last: Timestamp | undefined = this.#last?.[name];

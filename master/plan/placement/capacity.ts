@@ -3,8 +3,8 @@
  * splits, admin requests and `status` all use this class. Snapshot transfers that are planned or in flight count with
  * their full size, even if a report already includes a part of them.
  *
- * A host that does not report a resource counts as having enough of it. Every host may also take the repair of a shard
- * of unknown size, because the host itself aborts a transfer that does not fit.
+ * A host that does not report a resource counts as having enough of it. If a shard's size is unknown, every host may be
+ * the target of its repair, because the host itself aborts a transfer that does not fit.
  */
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
@@ -33,11 +33,9 @@ export interface ResourceShortage {
 interface Account {
   readonly resource: Resource;
   readonly gauge: HostResourceUsage;
-  /**
-   * The total needs of the transfers that are planned or in flight: after they have finished (`restBytes`), and at
-   * their peak (`peakBytes`).
-   */
+  /** The total bytes that the planned and in-flight transfers need after they have finished. */
   restBytes: number;
+  /** The total bytes that the planned and in-flight transfers need at their peak. */
   peakBytes: number;
   /** The size of the replicas that a forecast treats as already moved here. */
   assumedBytes: number;
@@ -113,8 +111,8 @@ export class HostCapacity {
   }
 
   /**
-   * Returns the space that the host will have left below its limit once its incoming transfers have finished; infinite
-   * if unknown.
+   * Returns how much space will remain below the host's limit once its incoming transfers have finished. Returns
+   * infinity if that is unknown.
    */
   freeBytes(hostId: HostId, resource: Resource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};

@@ -17,7 +17,7 @@ export interface NonVoterSlot {
   /** The name under which the slot appears in messages, such as `group read`. */
   readonly name: string;
   readonly filters: readonly HostFilter[];
-  /** The only host that can fill the slot, that is, run this member; undefined = any host that matches the filters. */
+  /** The only host that can run this member. If undefined, any host that matches the filters can run it. */
   readonly hostId: HostId | undefined;
 }
 
@@ -61,9 +61,9 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
 }
 
 /**
- * True if a `cover` rule (a non-voting member on every matching host) applies to the host. That requires that the host
- * is in use. A host that joins or returns is covered from then on. A host that has not reported to this master yet is
- * still covered, and so keeps its members, because it may only be slow to start.
+ * True if a `cover` rule (a non-voting member on every matching host) applies to the host. The rule applies only to
+ * hosts that are in use. A host that joins or returns is covered from then on. A host that has not reported to this
+ * master yet is still covered, and so keeps its members, because it may only be slow to start.
  */
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;

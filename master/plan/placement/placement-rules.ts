@@ -1,17 +1,18 @@
 /**
- * Placement rules of a shard, as operators write them (zongzi's tag grammar; the prefix `placement:` is optional):
+ * Placement rules of a shard, as operators write them. They follow the tag grammar of the zongzi project. The prefix
+ * `placement:` is optional.
  *
  *   vary=zone        spreads the voters over the values of this label. Two voters share a value only if no other value
  *                    has a host for them.
- *   vary=zone!       the same, but strict: rather one voter fewer than two with the same value. Of several rules the
- *                    first one has priority.
+ *   vary=zone!       like `vary=zone`, but strict: the shard goes without a voter rather than have two voters with the
+ *                    same value. If there are several `vary` rules, the first has priority.
  *   member=3;disk=ssd;gpu       voters (as many as the spec says) only on hosts with label disk=ssd and a label gpu.
  *   replica:read=2;class=read   two non-voting members on hosts with class=read. A member counts for one group only.
  *   cover=rack=r1    a non-voting member on every host that matches and has no other member.
  *   leader=zone=a    prefers a leader on a host that matches.
- *   balance=off      balancing moves neither replicas nor leaders, because a program of the operator's does. Repairs
- *                    and drains continue.
- *   balance=planner  the same, and the operator's planner module decides (admin/planner-moves.ts).
+ *   balance=off      balancing moves neither replicas nor leaders, because the operator's own program moves them.
+ *                    Repairs and drains continue.
+ *   balance=planner  like `balance=off`, and the operator's planner module decides (admin/planner-moves.ts).
  *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
@@ -22,7 +23,7 @@ import type { HostRecord, ShardSpec } from "../../db/index.js";
 /** A condition on one label of a host, such as `disk=ssd` or `gpu`. */
 export interface HostFilter {
   readonly key: string;
-  /** Undefined: the label must exist, with any value. */
+  /** The value that the label must have. If undefined, the label must exist but may have any value. */
   readonly value: string | undefined;
 }
 

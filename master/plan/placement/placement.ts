@@ -37,11 +37,11 @@ export interface PlacementRequest {
   /** If true, hosts that are at their limit of incoming repairs are rejected. */
   readonly limited: boolean;
   /**
-   * For a non-voting member, the slot that it is to fill: one of the non-voting members that the shard should have,
-   * with the conditions for its host (non-voter-slots.ts). If undefined, any host will do.
+   * The slot that a new non-voting member is to fill. A slot describes one non-voting member that the shard should
+   * have, with the conditions for its host (non-voter-slots.ts). If undefined, any host will do.
    */
   readonly slot?: NonVoterSlot | undefined;
-  /** If true, hosts that are silent or have only just returned are accepted too, unless they are not expected back. */
+  /** If true, hosts that are silent or have only just returned are accepted too, provided they are expected back. */
   readonly acceptsAbsent?: boolean;
   /**
    * If true, the placement waits for a busy host that would spread the shard over more failure domains, however long
@@ -61,14 +61,14 @@ export interface PlacementFailure {
   readonly temporary: boolean;
   /** The hosts that the replica waits for, because they are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
-  /** The resources for lack of which an otherwise suitable host was rejected. */
+  /** Each resource in this list was too scarce on some otherwise suitable host, so that the host was rejected. */
   readonly lacks?: readonly ResourceName[];
 }
 
 /** The result of choosing a host for a new replica: its location, or why no host can take it. */
 export type Placement = { readonly place: ReplicaLocation } | PlacementFailure;
 
-/** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
+/** If there are more than `MANY_HOSTS` hosts, a random sample of `ASKED_FIRST` hosts is checked first. */
 const MANY_HOSTS = 256;
 const ASKED_FIRST = 32;
 /** Share of a host's limit of incoming repairs that large shards may use. */
@@ -113,9 +113,9 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
 
 /**
  * True if the placement should wait for the `busy` host, which gives a better spread, instead of taking the `free`
- * host. Balancing would correct a worse spread only minutes later, and until then one failure could stop the shard. So
- * a drain, where the old member still serves (`waitsForBetterSpread`), always waits. A repair waits as long as the busy
- * host keeps finishing transfers.
+ * host. Balancing would take minutes to correct a worse spread, and until then one failure could stop the
+ * shard. So a drain, where the old member still serves (`waitsForBetterSpread`), always waits. A repair waits as long
+ * as the busy host keeps finishing transfers.
  */
 function isWorthWaiting(ctx: PlanContext, request: PlacementRequest, busy: HostRecord, free: HostRecord): boolean {
   const costOf = (host: HostRecord) => [
@@ -167,7 +167,7 @@ function isPassing(obstacle: HostObstacle): boolean {
   return obstacle.kind === "state" ? HOST_STATES[obstacle.name].isTransient : endsSoon(obstacle);
 }
 
-/** Why a host cannot take a replica of this shard; undefined = it can. */
+/** Returns why the host cannot take a replica of this shard, or undefined if it can. */
 export function whyHostCannotTakeReplica(
   ctx: PlanContext,
   host: HostRecord,
@@ -185,7 +185,7 @@ export function whyHostCannotTakeReplica(
   const isLastResort = state === "Failing" && request.isUrgent === true && isSteadyNow(ctx, host.hostId);
   if (state !== "Up" && !isLastResort && !(request.acceptsAbsent === true && isExpectedBack(ctx, host, state)))
     return { kind: "state", name: state };
-  // A host that has never reported to this master has no reported data set to compare, and passes.
+  // A host that has never reported to this master has no reported data set to compare, so it passes this check.
   if ((ctx.host(host.hostId)?.dataSetId ?? host.dataSetId) !== host.dataSetId) return { kind: "otherDataSet" };
   if (request.role !== "witness" && !host.apps.includes(request.spec.app))
     return { kind: "noApp", name: request.spec.app };
@@ -222,9 +222,9 @@ function isExpectedBack(
 }
 
 /**
- * True if the host is at its limit of incoming repairs. Large shards have a lower limit: transfers to a host share its
- * bandwidth, so running more of them concurrently would not finish them sooner. They would all finish together, and
- * restoring their snapshots would stall the host's clients.
+ * True if the host is at its limit of incoming repairs. Large shards have a lower limit. Transfers to a host share its
+ * bandwidth, so running more large transfers concurrently would not finish them sooner. The transfers would all finish
+ * together, and restoring their snapshots would stall the host's clients.
  */
 export function isAtIncomingRepairLimit(
   ctx: PlanContext,

@@ -1,6 +1,6 @@
 /**
- * Defines the resources of a host: its disks and its heap. Each resource says how much of it a host uses, where its
- * thresholds (`CapacityThreshold`) are, and how much a replica needs. capacity.ts does the arithmetic for all
+ * Defines the resources of a host: its disks and its heap. The definition of a resource says how much a host uses,
+ * where the thresholds (`CapacityThreshold`) are, and how much a replica needs. capacity.ts does the arithmetic for all
  * resources.
  *
  * Invariant: `balance` < `relief` < `repair`. So an optional move never fills a host so far that replicas must be moved
@@ -24,10 +24,10 @@ export type ResourceName = "disk" | "heap";
 
 /** How much of one resource a host uses, according to its report. */
 export interface HostResourceUsage {
-  /** Includes what other programs, or the application, use. */
+  /** The bytes in use, including those used by other programs or by the application. */
   readonly usedBytes: number;
   readonly limitBytes: number;
-  /** An upper bound of the part of `usedBytes` that shards use. */
+  /** Shards use at most this much of `usedBytes`. */
   readonly dataBytes: number;
   /**
    * The bytes that any replica frees when it leaves, in addition to its own size. For a disk, this is an equal share of
@@ -69,7 +69,7 @@ export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, admin: Number.POSITIVE_INFINITY };
 /**
  * The maximum size of a host's log. A repair normally leaves a share of the target's disk free (`DISK_SHARES`), but
- * never has to leave more than this, however large the disk is.
+ * never has to leave more than this many bytes free, however large the disk is.
  */
 const LOG_BYTES_MAX = 2 ** 30;
 
@@ -92,7 +92,8 @@ export const DISK: Resource = {
     Math.max(DISK_SHARES[mark] * limitBytes, mark === "repair" ? limitBytes - LOG_BYTES_MAX : 0),
   needOf({ load }) {
     // At the peak, a replica needs twice its size. An on-disk shard (no `heapBytes`) briefly holds both the received
-    // snapshot and its state, and then needs only half of that. An in-memory shard always keeps two snapshots.
+    // snapshot and its state, and afterwards needs only half of the peak. An in-memory shard always keeps two
+    // snapshots.
     const peakBytes = 2 * (load?.sizeBytes ?? 0);
     return { restBytes: load?.heapBytes === undefined ? peakBytes / 2 : peakBytes, peakBytes };
   },
@@ -129,8 +130,8 @@ export const HEAP: Resource = {
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
   },
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
-    // A host whose heap is mostly used by its own application, and not by shards, never refuses writes. The only
-    // threshold that matters there is running out of memory.
+    // A host whose heap is mostly used by its own application, and not by shards, never refuses writes. For such a
+    // host, the only threshold that matters is running out of memory.
     const isMinor = dataBytes + addedBytes < HEAP_SHARES.data * limitBytes;
     return (isMinor ? HEAP_SHARES.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },

@@ -1,8 +1,8 @@
 /**
- * Tracks the shards whose voters are not spread as well as they could be. In such a shard, more voters share a machine,
- * a zone, or a value of a `vary` rule's label than is necessary with the hosts in use. For example, three voters run in
- * two zones although three zones are available. A host counts as in use if it is admitted, is neither draining nor
- * removed, has the shard's app, and matches the shard's region and voter filters.
+ * Tracks the shards whose voters are not spread as well as they could be. In such a shard, too many voters share a
+ * machine, a zone, or a value of a `vary` rule's label: the hosts in use would allow a better spread. For example,
+ * three voters run in two zones although three zones are available. A host counts as in use if it is admitted, is
+ * neither draining nor removed, has the shard's app, and matches the shard's region and voter filters.
  *
  * The result depends only on the state of shard 0. So a shard is checked only when its record or the host records
  * change, and an unchanged shard costs nothing.
@@ -24,7 +24,7 @@ interface Demand {
 
 /** Tracks the shards whose voters are not spread over machines, zones or other labels as well as they could be. */
 export class VoterSpreadTracker {
-  /** Maps each badly spread shard to the label for which too many of its voters have the same value. */
+  /** Maps each badly spread shard to a label. Too many of the shard's voters have the same value for that label. */
   readonly crowded = new Map<ShardId, string>();
   readonly #demands = new Map<string, readonly Demand[]>();
   #db: MasterView | undefined;
@@ -80,8 +80,8 @@ function placeText(host: HostRecord | undefined): string {
 }
 
 /**
- * Returns the labels over which the shard's voters should be spread. The labels of `vary` rules replace `zone`, because
- * such a rule has priority and may make a spread over zones impossible.
+ * Returns the labels over which the shard's voters should be spread. If the shard has `vary` rules, their labels are
+ * used instead of `zone`, because a `vary` rule has priority and may make a spread over zones impossible.
  */
 function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Demand[] {
   const { vary, voters: filters } = parseRules(spec.placement).rules;
@@ -91,7 +91,8 @@ function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Dema
   });
   return ["machine", ...(vary.length === 0 ? ["zone"] : vary.map(({ key }) => key))].map((key, at) => {
     // A domain is a set of hosts that count as having the same value of the label. For a `vary` rule, all hosts without
-    // the label form one domain. For the default labels `machine` and `zone`, each such host is a domain of its own.
+    // the label form one domain. For the default labels `machine` and `zone`, each host without the label is a domain
+    // of its own.
     const domainOf = (host: HostRecord): string => labelOf(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
     const sizes = sizesOf(able.map(domainOf));
     let least = 1;
