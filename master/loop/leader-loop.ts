@@ -53,8 +53,8 @@ export interface LeaderLoopOptions {
   /** Makes voters of the new masters that have caught up (master-members.ts). */
   readonly promoteMasters: () => Promise<void>;
   /**
-   * Raises the feature level when all masters support a higher one. It goes at most to `hostsLevel`, the highest level
-   * that the hosts allow (feature-level.ts).
+   * Raises the feature level when all masters support a higher one. The new level is at most `hostsLevel`, which is the
+   * highest level that the hosts allow (feature-level.ts).
    */
   readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
   /** True while this master is making a backup; see `PlanView.isBackingUp`. Default: always false. */
@@ -87,8 +87,8 @@ const GATHER_MS = 20;
  */
 const REST = 4;
 /**
- * Replaces `REST` after a plan that has advanced operations. Each operation needs about ten cycles, so the pauses
- * determine how fast it completes.
+ * Used instead of `REST` after a plan that has advanced operations. An operation needs about ten cycles, so the pauses
+ * determine how fast the operation completes.
  */
 const REST_WHILE_ADVANCING = 1;
 /** Pause between cycles while the first leader of a new deployment checks for other masters (bootstrap-guard.ts). */
@@ -146,7 +146,9 @@ export class LeaderLoop {
     return this.#leadershipProof.fence;
   }
 
-  /** The latest plan of this leadership, used to explain what happens. */
+  /**
+   * The latest plan that this master has made in its current term. It is used to explain what the masters are doing.
+   */
   get lastPlan(): Plan | undefined {
     return this.#plan;
   }
@@ -183,7 +185,7 @@ export class LeaderLoop {
 
   /**
    * Stores the answer of the operator's custom planner module, which chooses placements for shards. All later cycles
-   * get it as `PlanView.planner`, until this leadership ends.
+   * get the answer as `PlanView.planner`, until this master stops leading.
    */
   setPlannerAnswer(answer: PlannerModuleResult): void {
     this.#planner = answer;
@@ -363,7 +365,7 @@ export class LeaderLoop {
     this.#options.onStep("tookOver");
   }
 
-  /** The first leader initialises the deployment after it has made sure that no other masters exist for it. */
+  /** The first leader initialises the deployment after it has made sure that the deployment has no other masters. */
   async #initialise(): Promise<void> {
     const { store, env, bootstrapGuard, deploymentId } = this.#options;
     if (store.view().deploymentId !== 0) {
@@ -388,7 +390,7 @@ export class LeaderLoop {
 
   /**
    * Raises the feature level if masters and hosts allow it. The level can never be lowered, so it is not raised while
-   * the scheduler is paused. That lets operators keep the option to roll back an upgrade.
+   * the scheduler is paused. By pausing the scheduler, operators keep the option to roll back an upgrade.
    */
   async #raiseFeatureLevel(view: PlanView): Promise<void> {
     const { db, observeOnly } = view;
@@ -435,9 +437,9 @@ export class LeaderLoop {
   }
 
   /**
-   * Proposes the plan's commands and `news` to shard 0, and returns their number. `news` are the commands that record
-   * this cycle's events and lost hosts. If shard 0 rejects a command, the state of shard 0 has changed since planning,
-   * and the next cycle takes that into account.
+   * Proposes the plan's commands and `news` to shard 0, and returns how many commands were proposed. `news` holds the
+   * commands that record this cycle's events and lost hosts. If shard 0 rejects a command, the state of shard 0 has
+   * changed since planning, and the next cycle takes that into account.
    */
   async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
     const { store, env } = this.#options;

@@ -31,8 +31,8 @@ export class LeadershipProof {
   #timer: TimerHandle | undefined;
   #taken: Fence | undefined;
   /**
-   * How many stalls ("gaps") the failure detector had counted at the last confirmation of the leadership. If its count
-   * differs now, the leadership must be confirmed again before this master acts.
+   * How many stalls ("gaps") the failure detector had counted at the last confirmation of the leadership. If the
+   * detector's count has changed since then, the leadership must be confirmed again before this master acts.
    */
   #provenGaps = -1;
   #proving = false;
@@ -78,7 +78,10 @@ export class LeadershipProof {
     this.#taken = undefined;
   }
 
-  /** Confirms the leadership by a linearizable read. Resolves when everything committed before is applied here. */
+  /**
+   * Confirms the leadership by a linearizable read. Resolves when this master has applied everything that was committed
+   * before the read.
+   */
   async prove(): Promise<void> {
     const { store, detector, env } = this.#options;
     const gaps = detector.gapsUntil(env.now());

@@ -67,8 +67,8 @@ export interface MasterOptions {
   /** The configured initial masters, in the order of their ids. */
   readonly members: readonly MasterMember[];
   /**
-   * The number of masters that the deployment should have; spare masters are added to keep it. Default: the number of
-   * `members`.
+   * The number of masters that the deployment should have; spare masters are added to maintain this number. Default:
+   * the number of `members`.
    */
   readonly wanted?: number;
   /**
@@ -81,18 +81,18 @@ export interface MasterOptions {
   readonly dataDir: string;
   /**
    * If true, the operator confirms that the unresponsive initial masters have never run, so that a majority can start
-   * without them. If the operator is wrong, those masters and the hosts remember the earlier run, and `BootstrapGuard`
-   * keeps the new masters from acting.
+   * without them. If the operator is wrong, the unresponsive masters and the hosts remember the earlier run, and
+   * `BootstrapGuard` keeps the new masters from acting.
    */
   readonly assumeNew?: boolean | undefined;
   /**
-   * True if the message bus connects this master only with one host, which runs in the same process. So the master
-   * neither listens for other masters before it creates the deployment, nor waits for the clocks of other hosts.
+   * True if the message bus connects this master with only one host, which runs in the same process. In that case the
+   * master neither listens for other masters before it creates the deployment, nor waits for the clocks of other hosts.
    */
   readonly isAlone?: boolean;
   /**
    * Set if this master has moved to another address. The caller confirms the move with `confirmMove`, so no operator
-   * has to review it.
+   * has to review the move.
    */
   readonly move?: MasterAddressMove | undefined;
   readonly timing: DetectTiming;
@@ -109,13 +109,13 @@ export interface MasterOptions {
   readonly controlSignatures?: ControlSignatures;
   readonly logger?: Logger;
   /**
-   * Called on a fatal error, including when this master can never take part (again) because it was removed or its data
-   * is lost.
+   * Called on a fatal error. This includes the case in which this master is permanently unable to take part in shard 0,
+   * because it was removed or its data is lost.
    */
   readonly onFatal?: (error: unknown) => void;
   /** For tests: overrides values that are derived from `timing`. */
   readonly tuning?: Partial<PlanConfig>;
-  /** Replaces disk, log, network and metrics of the replica of shard 0. */
+  /** Overrides the disk, log, network and metrics that this master's replica of shard 0 uses. */
   readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: ScrubHostCalls;
@@ -128,9 +128,7 @@ export interface MasterOptions {
 }
 
 const REGISTRY_INTERVAL_MS = 2_000;
-/**
- * Number of report intervals for which the first leader listens for other masters before it initialises the deployment.
- */
+/** Before the first leader initialises the deployment, it listens for other masters for this many report intervals. */
 const LISTEN_INTERVALS = 3;
 const FAULT_INTERVAL_MS = 500;
 
@@ -139,8 +137,8 @@ export class Master {
   readonly options: MasterOptions;
   readonly store: Store;
   /**
-   * Runs long computations in short time slices, so that they do not block the event loop. It is shared with the
-   * replica of shard 0, whose election timeout bounds the length of a slice.
+   * Runs long computations in short time slices, so that they do not block the event loop. The slicer is shared with
+   * the replica of shard 0, whose election timeout bounds the length of a slice.
    */
   readonly slicer: TimeSlicer;
   readonly detector: FailureDetector;

@@ -1,8 +1,8 @@
 /**
  * Builds the registry that hosts and clients cache: which replica is on which host. It combines shard 0 with the
  * leaders' reports. Every host receives every message, so the registry is published in parts. Hosts that joined, moved
- * or restarted, and shards with open operations, are published immediately, and everything else in rotation. A small
- * deployment fits into one part.
+ * or restarted are published immediately, and so are shards with open operations. Everything else is published in
+ * rotation. A small deployment fits into one part.
  */
 import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
@@ -25,7 +25,8 @@ const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /**
  * Maximum number of changed shards in one immediate update (`news`). With this limit, immediate updates publish shards
- * at about the same rate as the periodic messages (`turn`). The shards of new splits are included even beyond it.
+ * at about the same rate as the periodic messages (`turn`). The shards of new splits are included even if they exceed
+ * the limit.
  */
 const SHARDS_PER_NEWS = 128;
 /**
@@ -61,8 +62,8 @@ export class Registry {
   #named = namedIn({});
 
   /**
-   * Returns an update with the hosts, the shards with operations, and the keyspace names that have changed since they
-   * were last published. Returns undefined if nothing has changed.
+   * Returns an update with what has changed since it was last published: hosts, shards with operations, and keyspace
+   * names. Returns undefined if nothing has changed.
    */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
@@ -90,8 +91,8 @@ export class Registry {
 
   /**
    * Returns the shards whose changes are published immediately: those with an open or recent operation, those of
-   * changed keyspaces, and those of new splits. They include all new shards, because the creation of a shard is an
-   * operation.
+   * changed keyspaces, and those of new splits. The result includes all new shards, because the creation of a shard is
+   * an operation.
    */
   #shardNews(db: MasterView): ShardId[] {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
@@ -143,7 +144,10 @@ export class Registry {
 
 const NO_RANGE = { nextShardId: 0, afterShardId: 0, throughShardId: 0 };
 
-/** One page for a client: shards with higher ids than `afterShardId`, and on the first page all hosts. */
+/**
+ * Returns one page of the registry for a client. The page has shards with ids above `afterShardId`. The first page also
+ * has all hosts.
+ */
 export function registryPage(source: RegistrySource, afterShardId: ShardId): RegistryView {
   const { db } = source;
   const hosts = hostsOf(afterShardId === 0 ? [...db.hosts.values()] : []);

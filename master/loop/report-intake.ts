@@ -3,8 +3,8 @@
  * plans nothing for shards in that time: each plan would spend seconds on shards without reports, and delay the reports
  * further.
  *
- * Invariant: this phase lasts only while reports keep arriving, so a host that never sends one delays planning by at
- * most `suspectMs`.
+ * Invariant: this phase lasts only while reports keep arriving, so a host that never sends a report delays planning by
+ * at most `suspectMs`.
  */
 import type { PlanView } from "../plan/index.js";
 
@@ -13,8 +13,9 @@ const FEW_SHARDS = 10_000;
 
 /** How many hosts this master has heard from, by the kind of their reports. */
 export interface ReportCounts {
-  /** Hosts that have sent a full report, and those that have sent only deltas (partial reports). */
+  /** The number of hosts that have sent a full report. */
   readonly reported: number;
+  /** The number of hosts that have sent only deltas (partial reports). */
   readonly deltaOnlyHosts: number;
 }
 

@@ -1,7 +1,7 @@
 /**
- * Sends requests to hosts: once when they appear, and again in the reply to each report until the planner drops them.
- * Delivery is at least once; requests are idempotent and carry the leader's fencing token (lineage and term), so lost
- * or repeated requests do no harm.
+ * Sends requests to hosts. A request is sent once when it first appears in a plan. It is sent again in the reply to
+ * each report of its host, until the planner drops the request. Delivery is at least once; requests are idempotent and
+ * carry the leader's fencing token (lineage and term), so lost or repeated requests do no harm.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { hostSubject } from "../../shared/bus/subjects.js";
@@ -53,7 +53,7 @@ export class Dispatcher {
     this.#pushed = pushed;
   }
 
-  /** Open requests for the reply to a host's report. */
+  /** Returns the host's open requests, which are sent in the reply to its report. */
   requestsFor(hostId: HostId): readonly HostRequest[] {
     return [...(this.#open.get(hostId)?.values() ?? [])];
   }

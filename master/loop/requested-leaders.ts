@@ -1,7 +1,7 @@
 /**
- * The leader transfers that operators have requested. A request ends when the replica leads, or after `REQUEST_MS`.
- * Requests are not stored in shard 0: a transfer takes only a moment, and the caller repeats a request that is lost
- * with its master.
+ * The leader transfers that operators have requested. A request ends when the requested replica leads, or after
+ * `REQUEST_MS`. Requests are not stored in shard 0: a transfer takes only a moment, and if a request is lost together
+ * with the master that held it, the caller repeats the request.
  */
 import type { Env } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";

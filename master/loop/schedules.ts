@@ -10,11 +10,11 @@ import { checkCronExpression, nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 export interface ScheduleOptions {
-  /** Undefined: no scheduled backups. */
+  /** If undefined, no backups are scheduled. */
   readonly backup: ScheduledBackup | undefined;
-  /** Undefined: balancing is always allowed. */
+  /** If undefined, balancing is always allowed. */
   readonly balance: { readonly expression: string; readonly lengthMs: number } | undefined;
-  /** Schedule of state comparisons; undefined: only on request. */
+  /** The schedule of scrubs (comparisons of the replicas' states). If undefined, scrubs run only on request. */
   readonly scrub: string | undefined;
 }
 
@@ -79,7 +79,10 @@ function endOfWindow(expression: string, lengthMs: number, nowMs: number): numbe
   return startMs + lengthMs;
 }
 
-/** Returns a function that runs the task once if any of its scheduled times has passed since the last call. */
+/**
+ * Returns a poll function. Each call runs the task once if any of the task's scheduled times has passed since the
+ * previous call.
+ */
 function pollerOf(env: Env, schedule: string, expression: string, task: () => void): () => void {
   let fromMs = env.wallClockMs();
   let dueAtMs = nextCronTime(expression, fromMs);

@@ -26,7 +26,7 @@ import { compareStateHashes, type PlanView, type ReplicaStateHash, type StateHas
 
 const CALL_MS = 5_000;
 
-/** The calls that a scrub makes to hosts, which are identified by API address. They reject with OpError. */
+/** The calls that a scrub makes to hosts. A host is identified by its API address. The calls reject with OpError. */
 export interface ScrubHostCalls {
   mark(apiAddress: string, shardId: ShardId): Promise<Index>;
   stateAt(
@@ -36,7 +36,7 @@ export interface ScrubHostCalls {
   ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string; readonly error?: string }>;
   /**
    * Asks a replica to verify its stored data against the checksums. `kind` is the kind of the host's `DataVerdict`, or
-   * empty if the host's version does not support this.
+   * empty if the host's version does not support the verification.
    */
   readDataAt(
     apiAddress: string,
@@ -66,8 +66,9 @@ export interface ScrubFinding {
 /** Progress of the latest scrub. */
 export interface ScrubProgress {
   readonly running: boolean;
-  /** Wall-clock times; 0 = not started or not ended. */
+  /** The wall-clock time at which the scrub started; 0 if no scrub has started. */
   readonly startedAtMs: number;
+  /** The wall-clock time at which the scrub ended; 0 if it has not ended. */
   readonly endedAtMs: number;
   readonly total: number;
   readonly checked: number;
@@ -83,8 +84,8 @@ export interface ScrubProgress {
 const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
 /**
- * A replica that has not applied the marker entry (the log entry at which all replicas hash their state) within this
- * time is left out of the comparison.
+ * A replica is left out of the comparison if it has not applied the marker entry within this time. The marker entry is
+ * the log entry at which all replicas hash their state.
  */
 const TIMEOUT_MS = 30_000;
 const ASK_AGAIN_MS = 10;
@@ -95,8 +96,8 @@ const ASK_AGAIN_MAX_MS = 2_000;
  */
 const ASK_READER_MAX_MS = 250;
 /**
- * Maximum number of findings that are kept. It applies to failures and to unchecked shards separately, so that many
- * unchecked shards cannot use up the limit and hide a failure.
+ * Maximum number of findings that are kept. The limit applies to failures and to unchecked shards separately, so that
+ * many unchecked shards cannot use up the limit and hide a failure.
  */
 const FINDINGS_MAX = 1_000;
 
@@ -178,7 +179,10 @@ export class Scrubber {
     await this.#tellEnd(by);
   }
 
-  /** Returns the leader's current view, or undefined if the leadership in which the scrub started has ended. */
+  /**
+   * Returns the leader's current view, or undefined if this master no longer leads in the term in which the scrub
+   * started.
+   */
   #view(): PlanView | undefined {
     const view = this.#stopped ? undefined : this.#options.view();
     return view?.masterTerm === this.#term ? view : undefined;
@@ -316,8 +320,8 @@ export class Scrubber {
   }
 
   /**
-   * Quarantines the diverged replicas. If shard 0 rejects the command (master/db/update-scrub.ts) or it fails
-   * otherwise, an alert is recorded instead.
+   * Quarantines the diverged replicas. If shard 0 rejects the command (master/db/update-scrub.ts) or the command fails
+   * for another reason, an alert is recorded instead.
    */
   async #quarantine(shardId: ShardId, { replicaIds, text: reason, index }: Checked): Promise<void> {
     const m = this.#view()?.db.shards.get(shardId)?.confirmed;

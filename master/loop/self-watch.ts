@@ -1,8 +1,8 @@
 /**
  * Detects when this master itself receives no messages: the bus is down, a probe sent to itself is lost, or the event
- * loop has stalled. It informs the detector, so that silent hosts are not blamed, and reports when the detector
- * declares a host Down. A master whose probes do not return, or that receives reports from only one machine, moves to
- * another NATS server.
+ * loop has stalled. The monitor informs the failure detector, so that silent hosts are not blamed. The monitor also
+ * reports when the detector declares a host Down. A master switches to another NATS server if its probes do not return,
+ * or if it receives reports from only one machine.
  */
 import type { Bus } from "../../shared/bus/port.js";
 import { NatsServerSwitcher } from "../../shared/bus/server-search.js";
@@ -31,8 +31,8 @@ export interface WatchOptions {
 const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
 /**
- * Number of lost probes (messages that this master sends to itself over NATS) after which this master switches to
- * another NATS server. Together, these probes take less time than the detector's `probeTimeoutMs`. So if the switch
+ * This master switches to another NATS server after this many lost probes. A probe is a message that this master sends
+ * to itself over NATS. Sending this many probes takes less time than the detector's `probeTimeoutMs`. So if the switch
  * succeeds, the detector never concludes that this master receives no messages.
  */
 const MOVE_AFTER_PROBES = 3;
@@ -56,7 +56,7 @@ export class MasterSelfMonitor {
   #lastTickMs: number;
   #lastProbeMs = Number.NEGATIVE_INFINITY;
   #downs = 0;
-  /** Probes that were sent since the last one returned. */
+  /** The number of probes that have been sent since a probe last returned. */
   #probesOut = 0;
   readonly #searches: { readonly self: NatsServerSwitcher; readonly hosts: NatsServerSwitcher };
 

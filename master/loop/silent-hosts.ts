@@ -1,6 +1,7 @@
 /**
- * Sends API probes: asks the hosts that are silent on NATS which replicas they run. It asks on their API port, and also
- * through other hosts, because the link from this master may be broken. The detector gets the results.
+ * Sends API probes to the hosts that are silent on NATS. A probe asks a host, on its API port, which replicas it runs.
+ * Probes are also relayed through other hosts, because the direct link from this master may be broken. The failure
+ * detector gets the results.
  *
  * Invariants:
  * - An answer counts only if it has the ids of the host and of the deployment.
@@ -19,8 +20,8 @@ import type { ApiProbe, FailureDetector } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /**
- * A function that asks a silent `host` on its API port which replicas it runs, through the host `via` if that is given.
- * It must settle within ASK_MS + RELAY_MS, and when `signal` aborts.
+ * Asks a silent `host` on its API port which replicas it runs. If `via` is given, that host relays the call. The
+ * promise must settle within ASK_MS + RELAY_MS, and must also settle when `signal` aborts.
  */
 export type SilentHostProbeFunction = (
   host: HostRecord,
@@ -177,8 +178,9 @@ export class SilentHostProber {
 }
 
 /**
- * Chooses the hosts that relay a probe. If possible, they are on different machines, and not on the machine of
- * `target`. Among those, hosts that are known to run come first. `round` varies the choice among equals.
+ * Chooses the hosts that relay a probe. If possible, the relays are on different machines, and not on the machine of
+ * `target`. Among such hosts, the ones that are known to run come first. `round` varies the choice among equally
+ * suitable hosts.
  */
 function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number): HostRecord[] {
   const machineOf = ({ labels, hostId }: HostRecord): string => labels["machine"] ?? hostId;

@@ -57,7 +57,8 @@ export class UnverifiedSenders {
 
   /**
    * Handles a probe, which is a message that a master sends to itself over NATS. If the probe has no valid signature,
-   * records the master that its subject names. Returns that sender; "" if the message is not a probe.
+   * records the master that is named in the probe's subject. Returns that master as the sender, or "" if the message is
+   * not a probe.
    */
   onProbe({ subject, unverified }: BusMessage): string {
     const [, replicaId] = /\.probe\.(\d+)-\w+$/.exec(subject) ?? [];
