@@ -1,9 +1,10 @@
 /**
  * Confirms the new lineage of shard 0 after the only master has moved to another address. A move raises the lineage, as
  * a recovery does. The masters then only observe, and change nothing, until the new lineage is confirmed. After a
- * recovery an operator confirms it. A move loses nothing, so no operator has to review it.
+ * recovery, an operator confirms the lineage. A move loses nothing, so it needs no review by an operator.
  *
- * Invariant: only the lineages of the move are confirmed. A recovery before or after the move still needs its review.
+ * Invariant: only the lineages of the move are confirmed. A recovery before or after the move still needs an operator's
+ * review.
  */
 import type { Env } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";

@@ -34,13 +34,13 @@ const WAITING_MS = 10_000;
 export interface EmptyMasterReplacerOptions {
   readonly env: Env;
   readonly store: Store;
-  /** Silence after which a master counts as dead. */
+  /** A master counts as dead after it has been silent for this long. */
   readonly deadMs: number;
 }
 
 /** One step in replacing a master that has lost its data. */
 export interface EmptyMasterStep {
-  /** begin: record the replacement. cancel: delete the record. */
+  /** `begin` records the replacement in shard 0, and `cancel` deletes that record. */
   readonly kind: "begin" | "cancel" | "remove" | "add";
   readonly replacement: MasterReplacement;
 }
@@ -75,8 +75,8 @@ export function nextEmptyMasterStep(
 }
 
 /**
- * Replaces a master that has lost its data by a new member. Such a master waits at its old address with an empty
- * directory.
+ * When a master has lost its data, this class replaces it with a new member. Such a master waits at its old address
+ * with an empty directory.
  */
 export class EmptyMasterReplacer {
   readonly #options: EmptyMasterReplacerOptions;
@@ -98,8 +98,8 @@ export class EmptyMasterReplacer {
   }
 
   /**
-   * On the leader: returns the addresses of voters at which a master with an empty directory is waiting. Its request
-   * must be recent, and newer than the last message from the voter.
+   * On the leader: returns the addresses of voters at which a master with an empty directory is waiting. The waiting
+   * master's request must be recent, and newer than the last message from the voter.
    */
   list(): string[] {
     const { env, store } = this.#options;

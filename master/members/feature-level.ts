@@ -38,7 +38,10 @@ export async function raiseFeatureLevel(
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });
 }
 
-/** Logs the hosts that keep the feature level from rising or are too old for it, whenever that list changes. */
+/**
+ * Logs which hosts keep the feature level from rising, or are too old for the level. It logs whenever the list of these
+ * hosts changes.
+ */
 export class HostVersionLogger {
   readonly #logger: Pick<Logger, "warn">;
   #lines: readonly string[] = [];

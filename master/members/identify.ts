@@ -2,8 +2,9 @@
  * Decides which replica of shard 0 a master process runs: the replica whose data is in its directory, the replica that
  * running masters have added for its address, or, if no master has ever run, its entry in the list of initial masters.
  *
- * Invariants: a master with an empty directory never takes the id of a member that may have voted. It never creates a
- * second shard 0 while another one answers. BootstrapGuard detects masters that do not answer at this moment.
+ * Invariants: a master with an empty directory never takes the id of a member that may have voted. Such a master never
+ * creates a second shard 0 while an existing shard 0 answers. BootstrapGuard detects masters that do not answer at this
+ * moment.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
@@ -19,8 +20,8 @@ export interface MasterMember {
 /** Shard 0 as reported by a running master. */
 export interface KnownMasters {
   /**
-   * True if shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because it
-   * never changes.
+   * True if shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because that
+   * assignment never changes.
    */
   readonly led: boolean;
   readonly lineage: number;
@@ -31,9 +32,12 @@ export interface KnownMasters {
 /** Which replica of shard 0 a master process starts, and how. */
 export interface MasterStart {
   readonly replicaId: ReplicaId;
-  /** initial: with the configured members. join: added to a running shard 0. restart: with existing data. */
+  /**
+   * `initial` starts the replica with the configured members. `join` starts a replica that was added to a running shard
+   * 0. `restart` starts the replica with its existing data.
+   */
   readonly how: "initial" | "join" | "restart";
-  /** Removed replicas whose data is deleted first. */
+  /** Replicas that have been removed from shard 0. Their data is deleted before this master starts its replica. */
   readonly removed: readonly ReplicaId[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Keeps the versions of the other masters, which they send when they connect, and refuses connections between masters
- * if either side does not support the current feature level. A master that skipped unknown commands would permanently
+ * Keeps the versions that the other masters send when they connect. A connection between two masters is refused if
+ * either side does not support the current feature level. A master that skipped unknown commands would permanently
  * differ from the others.
  */
 import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
@@ -12,8 +12,8 @@ export class MasterBuilds implements PeerRules {
   readonly #levelInForce: () => number;
   readonly #builds = new Map<string, Build>();
   /**
-   * The feature level that is being proposed, or 0. Peers that do not support it are refused already, so that no peer
-   * reconnects with an older version in the meantime.
+   * The feature level that is being proposed, or 0. Peers that do not support this level are refused even during the
+   * proposal, so that no peer reconnects with an older version in the meantime.
    */
   #proposed = 0;
   #fault: OpError | undefined;

@@ -1,6 +1,6 @@
 /**
- * Tracks when the masters' certificates expire, and the masters' warnings about access. The leader polls the others to
- * see changes.
+ * Tracks the expiry times of the masters' certificates, and collects the masters' warnings about access. The leader
+ * polls the other masters to see changes.
  */
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { CertificateExpiryWatch, type MutualTls } from "../../shared/tls/index.js";
@@ -10,12 +10,15 @@ import type { MasterPeers } from "./master-peers.js";
 
 const ASK_MS = 10_000;
 /**
- * Replaces `ASK_MS` as the poll interval after a master has not answered. That is common after an election, because a
- * new leader has not heard from all masters yet.
+ * The poll interval that is used instead of `ASK_MS` after a master has not answered. A missing answer is common after
+ * an election, because a new leader has not heard from all masters yet.
  */
 const ASK_AGAIN_MS = 2_000;
 
-/** Tracks when the certificates of all masters expire, and their warnings about refused files and unprotected ports. */
+/**
+ * Tracks when the certificates of all masters expire. It also collects the masters' warnings about refused files and
+ * unprotected ports.
+ */
 export class MasterCertificates {
   readonly #env: Env;
   readonly #peers: MasterPeers;

@@ -19,25 +19,27 @@ export interface MasterState extends MasterMember {
   readonly role: Role;
   readonly isLeader: boolean;
   /**
-   * Whether this master hears from that master. A leader hears from all live masters, a follower only from its leader.
+   * Whether the local master hears from the described master. A leader hears from all live masters, but a follower
+   * hears only from its leader.
    */
   readonly reachable: boolean;
   readonly lagEntries: number;
   /**
-   * The version and feature level from that master's last connection to this master; empty and 0 if it has not
+   * The version that the described master sent when it last connected to the local master; empty if it has not
    * connected.
    */
   readonly version: string;
+  /** The feature level that the described master sent together with `version`; 0 if it has not connected. */
   readonly featureLevel: number;
-  /** Its wall clock when it was started, in milliseconds since 1970; 0 if unknown. */
+  /** The described master's wall-clock time at its start, in milliseconds since 1970; 0 if unknown. */
   readonly startedAtMs: number;
 }
 
 /** A master that the leader has not heard from for this long counts as unreachable. */
 const SILENT_MS = 2_000;
-/** Maximum lag, in entries, at which a new master is promoted. The engine checks again. */
+/** A new master is promoted only if it lags by at most this many entries. The engine checks the lag again. */
 const LAG_MAX = 100;
-/** Time that a newly added master gets to learn that it was added, to start, and to answer. */
+/** A newly added master has this much time to learn that it was added, to start, and to answer. */
 const JOIN_MS = 20_000;
 const STEP = { timeoutMs: 5_000 };
 const NOT_TOLD: Build = { version: "", featureLevel: 0 };
@@ -50,8 +52,8 @@ function apiAddressOf(raftAddress: string, initial: readonly MasterMember[]): st
 }
 
 /**
- * Returns all masters as this master sees them. Until its replica has applied a membership, these are the `initial`
- * masters.
+ * Returns all masters as this master sees them. Until this master's replica has applied a membership, the result lists
+ * the `initial` masters.
  */
 export function mastersOf(store: Store, initial: readonly MasterMember[]): MasterState[] {
   const info = store.info();
@@ -83,7 +85,10 @@ export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
 }
 
-/** On the leader: how long it has not heard from the given master. The time restarts at each change of leader. */
+/**
+ * On the leader: returns the time since the leader last heard from the given master. The time restarts at each change
+ * of leader.
+ */
 export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
   return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
@@ -125,7 +130,7 @@ export async function promoteMasters(
 /** The addition or removal of a master. `plan` describes it for the operator. */
 export interface MasterChange {
   readonly replicaId: ReplicaId;
-  /** False if nothing has to be changed. */
+  /** True if the membership has to change. */
   readonly needed: boolean;
   readonly plan: readonly string[];
 }

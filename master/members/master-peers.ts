@@ -7,7 +7,8 @@ import type { Method } from "../../shared/wire/index.js";
 import type { MasterState } from "./master-members.js";
 
 /**
- * Timeout of a call to another master. It is below the default timeout of admin clients, which wait for these calls.
+ * Timeout of a call to another master. Admin clients wait for these calls, so this timeout is shorter than the clients'
+ * default timeout.
  */
 const TIMEOUT_MS = 5_000;
 
@@ -40,8 +41,8 @@ export class MasterPeers {
   }
 
   /**
-   * Calls one other master. The answer is an immediate error for a master that the leader of shard 0 cannot reach.
-   * Never rejects.
+   * Calls one other master. If the leader of shard 0 cannot reach that master, the answer is an immediate error. Never
+   * rejects.
    */
   async ask<Request, Reply>(
     master: MasterState,

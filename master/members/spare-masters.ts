@@ -28,8 +28,8 @@ export const SPARE_POLL_MS = 5_000;
 /** A spare counts as running for this long after its last poll. */
 const RUNNING_MS = 3 * SPARE_POLL_MS;
 /**
- * After a spare was abandoned because it did not join, it is not preferred for this long, even though it is running.
- * Otherwise two broken spares would alternate quickly.
+ * A spare that does not join is abandoned. For this long afterwards, that spare gets no preference for being known to
+ * run. Otherwise two broken spares would alternate quickly.
  */
 const RETRY_MS = 120_000;
 
@@ -41,7 +41,7 @@ export interface SpareOptions {
   readonly spares: readonly string[];
   /** Number of configured masters. */
   readonly wanted: number;
-  /** Silence after which a master counts as dead. */
+  /** A master counts as dead after it has been silent for this long. */
   readonly deadMs: number;
 }
 
@@ -56,8 +56,8 @@ export interface SpareStep {
 export interface SpareState {
   readonly raftAddress: string;
   /**
-   * ready: the spare runs and waits. silent: it is not a member, and has not polled recently. joining, voter: it is a
-   * member.
+   * A `ready` spare is running and waiting. A `silent` spare is not a member of shard 0, and has not polled recently. A
+   * spare in the state `joining` or `voter` is a member.
    */
   readonly state: "ready" | "silent" | "joining" | "voter";
 }
@@ -68,7 +68,7 @@ interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
    * another.
    */
   readonly running?: readonly string[];
-  /** Addresses that this master has added or removed. */
+  /** The addresses of the members that this master has added to shard 0 or removed from it. */
   readonly tried?: readonly string[];
   /**
    * The member that was added to replace a master without data (empty-masters.ts). If it does not join, it is abandoned
@@ -93,7 +93,7 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   const failed =
     raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
   // A spare that failed to join stays a member until the next spare is added. If the dead master has been removed
-  // already, that failed spare is the only sign from which a new leader can tell that a replacement is unfinished.
+  // already, only that failed spare shows a new leader that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
   if (failed !== undefined && (need === undefined ? tried.includes(failed.raftAddress) : joining.length > 0)) {
     return { kind: "remove", ...failed };
@@ -120,9 +120,9 @@ function freeSpares(membership: Membership, spares: readonly string[]): string[]
 }
 
 /**
- * True if the promotion of a spare must wait, because it would raise the quorum while a voter is silent. The wait ends
- * when that voter returns or is removed. After a change of leader the removal takes longer, because the new leader has
- * to wait `deadMs` again before it considers the voter dead.
+ * True if the promotion of a spare must wait, because the promotion would raise the quorum while a voter is silent. The
+ * wait ends when that voter returns or is removed. After a change of leader the removal takes longer, because the new
+ * leader has to wait `deadMs` again before it considers the voter dead.
  */
 export function mustDelayPromotion(info: ClusterInfo): boolean {
   return (info.membership?.voters.size ?? 0) % 2 === 1 && silentVoters(info).length > 0;
@@ -131,15 +131,18 @@ export function mustDelayPromotion(info: ClusterInfo): boolean {
 /** Replaces dead masters by spares, which are the standby masters of the setting `spareMasters`. */
 export class SpareMasters {
   readonly #options: SpareOptions;
-  /** By a spare's address: when the spare last polled, and when this master last added or removed it. */
+  /** Maps a spare's address to the time at which the spare last polled. */
   readonly #askedMs = new Map<string, TimeMs>();
+  /** Maps a spare's address to the time at which this master last added or removed the spare. */
   readonly #triedMs = new Map<string, TimeMs>();
 
   constructor(options: SpareOptions) {
     this.#options = options;
   }
 
-  /** Records that the spare at this address is running and waiting. This only decides which spare is tried first. */
+  /**
+   * Records that the spare at this address is running and waiting. The record only decides which spare is tried first.
+   */
   onAsked(raftAddress: string): void {
     if (this.#options.spares.includes(raftAddress)) this.#askedMs.set(raftAddress, this.#options.env.now());
   }
@@ -173,8 +176,8 @@ export class SpareMasters {
   }
 
   /**
-   * On the leader: takes the next step in replacing a dead master, and promotes a new master that has caught up, even
-   * if an operator has added it.
+   * On the leader: takes the next step in replacing a dead master, and promotes a new master that has caught up. The
+   * promotion also applies to a master that an operator has added.
    */
   async advance(): Promise<void> {
     const { store, spares } = this.#options;

@@ -24,7 +24,7 @@ import { MasterBuilds } from "./master-builds.js";
 
 const PROPOSE_TIMEOUT_MS = 5_000;
 const HANDOVER_TIMEOUT_MS = 1_000;
-/** Error codes for faults that Raft reports without one. */
+/** Raft reports these faults without an error code. This map gives each of them a code. */
 const FAULT_CODES: ReadonlyMap<string, string> = new Map([
   ["removed", "DL_ERR_REPLICA_REMOVED"],
   ["superseded", "DL_ERR_REPLICA_SUPERSEDED"],
@@ -45,7 +45,7 @@ export interface StoreOptions extends NodeHostOptions {
   readonly onApplied: () => void;
 }
 
-/** Who leads shard 0 in which term, as this master sees it. `leading` is true if this master does. */
+/** Who leads shard 0 in which term, as this master sees it. `leading` is true if this master is the leader. */
 export interface Leadership {
   readonly leading: boolean;
   readonly leaderId: ReplicaId;
@@ -119,20 +119,20 @@ export class Store {
     return this.#host.hostId;
   }
 
-  /** The locally applied state. A new leader must call `catchUp` before it relies on it. */
+  /** The locally applied state. A new leader must call `catchUp` before it relies on this state. */
   view(): MasterView {
     return this.#db.view();
   }
 
   /**
-   * One shard of `view()`. Prefer it for frequent reads while commands are applied, because taking a view forces later
-   * commands to copy state.
+   * Returns one shard's record from the state that `view()` shows. Prefer this method for frequent reads while commands
+   * are being applied, because taking a view forces later commands to copy state.
    */
   shard(shardId: ShardId): ShardRecord | undefined {
     return this.#db.shard(shardId);
   }
 
-  /** The feature level of `view()`. Reading it takes no view, and so causes no copying of state. */
+  /** The feature level of `view()`. This getter does not create a view, so it causes no copying of state. */
   get featureLevel(): number {
     return this.#db.featureLevel;
   }
@@ -167,8 +167,8 @@ export class Store {
   }
 
   /**
-   * Raises the feature level, which cannot be undone. From the call on, this master refuses connections of masters that
-   * do not support the level.
+   * Raises the feature level, which cannot be undone. As soon as this method is called, this master refuses connections
+   * from masters that do not support the level.
    */
   raiseFeatureLevel(level: number): Promise<number> {
     return this.#builds.whileProposing(level, () => this.commit({ kind: "setFeatureLevel", level }));
@@ -176,7 +176,7 @@ export class Store {
 
   /**
    * Commits one command and returns its result. Throws OpError if the command was not applied or its outcome is
-   * unknown, and DL_ERR_VERSION if some master may not support it.
+   * unknown, and DL_ERR_VERSION if some master might not support the command.
    */
   async propose(command: Command): Promise<CommandResult> {
     checkSupported(this.#db, command.kind);
@@ -200,8 +200,8 @@ export class Store {
   }
 
   /**
-   * State of the local replica. On the leader it includes the progress of all members. It skips the hash of shard 0,
-   * because it is called in every cycle.
+   * State of the local replica. On the leader it includes the progress of all members. This method is called in every
+   * cycle, so it skips the state hash of shard 0.
    */
   info(): ClusterInfo {
     return this.#host.getShardInfo(MASTER_SHARD, { skipStateHash: true });
@@ -213,8 +213,8 @@ export class Store {
   }
 
   /**
-   * Why this master can never take part (again): it was removed, its data is lost, its version is too old, or the
-   * directory belongs to another master.
+   * Returns why this master is permanently unable to take part in shard 0: it was removed, its data is lost, its
+   * version is too old, or the directory belongs to another master.
    */
   fault(): OpError | undefined {
     const tooOld = this.#db.refusal ?? this.#builds.fault;
