@@ -1,6 +1,6 @@
 /**
  * Checks that an admin request may change a shard now. Admin requests use the same facts as repairs and balancing, but
- * do not queue behind them: if the masters are busy with the shard, the request is refused with the reason.
+ * do not queue behind that work: if the masters are busy with the shard, the request is refused with the reason.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -15,8 +15,8 @@ export interface ShardFactsWithLeader extends ShardFacts {
 
 /**
  * Returns the shard's facts if an admin request may change the shard now. Otherwise throws DL_ERR_SHARD_NOT_FOUND,
- * DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN or DL_ERR_SHARD_NOT_READY, or DL_ERR_REJECTED if the masters are paused or
- * the shard is on hold.
+ * DL_ERR_WARMING_UP, DL_ERR_OPERATION_OPEN, DL_ERR_SHARD_NOT_READY or DL_ERR_REJECTED. The code is DL_ERR_REJECTED if
+ * the masters are paused or the shard is on hold.
  */
 export function requireChangeableShard(ctx: PlanContext, shardId: ShardId): ShardFactsWithLeader {
   const { db, detector } = ctx.view;

@@ -1,9 +1,9 @@
 /**
- * Transfers leaderships to the hosts that operators name. Balancing leaves the leader of such a shard alone for
- * `coolMs`.
+ * Transfers leaderships to the hosts that operators name. After such a transfer, balancing does not move the shard's
+ * leader for `coolMs`.
  *
- * Invariant: a member gets the leadership only if the planner would not take it away again: its host is in use and not
- * slow, and fits the shard's rule for leaders.
+ * Invariant: a member gets the leadership only if the planner would not take the leadership away again. That means that
+ * the member's host is in use and not slow, and fits the shard's rule for leaders.
  */
 import { OpError } from "../../../shared/errors.js";
 import { troubleText } from "../../../shared/types/control.js";
@@ -19,7 +19,7 @@ import { leaderTransferObstacleText } from "../wait-text.js";
 import type { LeaderTransferObstacle } from "../waits.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
 
-/** An operator's request for a leadership transfer that has passed the checks. `lines` describe what will happen. */
+/** A validated request by an operator to transfer a shard's leadership. `lines` describe what will happen. */
 export interface AcceptedLeaderTransfer {
   /** The id of the member on the host that the operator named. */
   readonly replicaId: ReplicaId;
@@ -82,7 +82,7 @@ export function whyMemberCannotLead(
 
 /**
  * Converts a concern (a fact that makes the member unsuitable as a leader) into the obstacle that is shown to the
- * operator. It covers the rows of `LEADER_ELIGIBILITY` that forbid an admin request.
+ * operator. The conversion covers the rows of `LEADER_ELIGIBILITY` that forbid an admin request.
  */
 function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
   const { hostId, condition, match, trouble } = member;

@@ -1,6 +1,7 @@
 /**
- * Moves shards with the rule `balance=planner` towards the placements that the operator's custom planner module has
- * returned, one replica or leadership at a time. The status of a shard says why a step is not taken.
+ * The operator's custom planner module returns placements for shards that have the rule `balance=planner`. This file
+ * moves those shards towards their placements, one replica or leadership at a time. The status of a shard says why a
+ * step is not taken.
  *
  * Invariants: each step must pass the same checks as an admin request, and stay within the limits of balancing. Only
  * healthy shards move, and the numbers of members never change. A replica or leadership does not return to a host
@@ -28,7 +29,7 @@ import type { ShardFactsWithLeader } from "./changeable.js";
 import { factsIfShardHasLeader, whyMemberCannotLead } from "./leader-move.js";
 import { whyMoveForbidden } from "./replica-move.js";
 
-/** An action, or the reason why it is not taken; undefined = there is nothing to do. */
+/** An action, or the reason why the action is not taken. Undefined means that there is nothing to do. */
 type Step = PlannedAction | { readonly blocked: BlockedPlannerModuleStep } | undefined;
 
 /**
@@ -73,7 +74,10 @@ export function* followPlannerModule(
   return actions;
 }
 
-/** Yields the possible steps for a shard. It is lazy, because computing a step already counts it against the limits. */
+/**
+ * Yields the possible steps for a shard. The steps are computed lazily, because merely computing a step counts it
+ * against the limits of balancing.
+ */
 function* stepsOf(ctx: PlanContext, facts: ShardFactsWithLeader, wanted: ShardPlacement): Generator<Step> {
   const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
   yield move(ctx, facts, { name: "voter", members: facts.voters, hostIds: wanted.voters, why });
@@ -99,7 +103,7 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
   const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
   let refusal: Step;
   // Try every pair of new host and old member, because a strict `vary` placement rule keeps members apart, for example
-  // in different zones. It may then allow a host only in exchange for the member in the same zone.
+  // in different zones. Such a rule may allow a new host only as a replacement for the old member in that host's zone.
   for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
     for (const oldMember of leaving) {
       const obstacle = whyLater(ctx, facts, oldMember, host) ?? whyMoveForbidden(ctx, facts, oldMember, host);
@@ -114,7 +118,7 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
   return refusal;
 }
 
-/** The reason why the move must wait; undefined if it need not. */
+/** Returns why the move must wait, or undefined if there is no reason to wait. */
 function whyLater(
   ctx: PlanContext,
   { shard }: ShardFactsWithLeader,

@@ -1,8 +1,8 @@
 /**
  * Validates and builds the move of one replica to a host that an operator names. The move uses the same operation as
- * balancing: each step is checked against the quorum, and a new leading master continues it. Afterwards, balancing
- * skips the shard for a while, and does not move it back to the old host to even out the numbers of replicas (see
- * `recentMoves` for how long).
+ * balancing: each step is checked against the quorum, and a new leading master continues the operation. Afterwards,
+ * balancing skips the shard for a while, and does not move the replica back to the old host to even out the numbers of
+ * replicas (see `recentMoves` for how long).
  *
  * Invariant: a move that breaks a placement rule is refused, because the planner would revert it.
  */
@@ -41,8 +41,8 @@ export interface AcceptedMove {
   /** Description of what will happen. */
   readonly lines: readonly string[];
   /**
-   * Why the new host is worse than the old host, so that balancing will revert the move after a while. Empty if it is
-   * not worse.
+   * Explains why the new host is worse than the old host, in which case balancing will revert the move after a while.
+   * Empty if the new host is not worse.
    */
   readonly against: string;
 }
@@ -142,8 +142,8 @@ export function whyMoveForbidden(
 }
 
 /**
- * True if the placement rules still want the non-voting member on the new host: after the move, no more of the wanted
- * non-voting members are missing than before.
+ * True if the placement rules still want the non-voting member on the new host: the move does not increase the number
+ * of non-voting members that are wanted but missing.
  */
 function isWantedThere(
   ctx: PlanContext,
@@ -177,7 +177,7 @@ interface Move {
   readonly atMs: number;
 }
 
-/** Builds the shard 0 command that opens the operation which moves `oldMember` to `host`. It checks nothing. */
+/** Builds the shard 0 command that opens an operation to move `oldMember` to `host`. This function checks nothing. */
 export function buildMoveCommand(
   { shard, membership, nonVotings }: ShardFacts,
   { oldMember, host, why, atMs }: Move,

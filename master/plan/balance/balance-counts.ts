@@ -8,10 +8,10 @@ import type { Imbalance } from "../waits.js";
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
 
 /**
- * Returns the difference in replicas that balancing accepts between two hosts. The same limit applies to the difference
- * in leaders that may result from moving hot (CPU-intensive) shards. The minimum is normally 2. It is 1 if a keyspace
- * has `--shards auto`, because such a keyspace may have only one shard per host, and a difference of 2 would leave
- * hosts idle.
+ * Returns the difference in replicas that balancing accepts between two hosts. When hot (CPU-intensive) shards are
+ * moved, the same limit applies to the resulting difference in leaders. The limit is normally at least 2. Its minimum
+ * is 1 if a keyspace has `--shards auto`, because such a keyspace may have only one shard per host, and a difference of
+ * 2 would leave hosts idle.
  */
 export function balanceToleranceOf({ view }: PlanContext, mean: number): number {
   const hasAutoShards = [...view.db.keyspaces.values()].some(({ growth }) => growth?.wanted === "auto");
@@ -27,7 +27,9 @@ export function replicaCounts(
   return { counts, tolerance: balanceToleranceOf(ctx, [...counts.values()].reduce((a, b) => a + b, 0) / hosts.length) };
 }
 
-/** The hosts with the highest and the lowest count; undefined if they are within the tolerance. */
+/**
+ * Returns the hosts with the highest and the lowest count, or undefined if their counts differ by at most `tolerance`.
+ */
 export function findCountImbalance(counts: ReadonlyMap<HostId, number>, tolerance: number): Imbalance | undefined {
   const sorted = [...counts].map(([hostId, count]) => ({ hostId, count })).sort((a, b) => a.count - b.count);
   const [fewest, most] = [sorted[0], sorted.at(-1)];
@@ -35,9 +37,9 @@ export function findCountImbalance(counts: ReadonlyMap<HostId, number>, toleranc
 }
 
 /**
- * Returns a function that names the balancing group of a shard. A group is a keyspace, or all shards of an app that
- * belong to no keyspace. Balancing spreads each group separately, because the shards of one group tend to have a
- * similar load.
+ * Returns a function that names the balancing group of a shard. The shards of a keyspace form one group. Shards that
+ * belong to no keyspace form one group per app. Balancing spreads each group separately, because the shards of one
+ * group tend to have a similar load.
  */
 export function createBalanceGroupNamer({ keyspaces }: MasterView): (shard: ShardRecord) => string {
   const names = new Map<ShardId, string>();

@@ -1,7 +1,7 @@
 /**
- * The leader balancer. It compares the actual leaders with the desired ones, regardless of how a difference arose. A
- * leadership transfer copies no data, so the balancer does not wait until all hosts have been healthy for a while, as
- * replica moves do. Where its goals conflict, they have this priority:
+ * The leader balancer. It compares the actual leaders with the desired ones, regardless of how a difference arose.
+ * Replica moves wait until all hosts have been healthy for a while. The leader balancer does not wait for that, because
+ * a leadership transfer copies no data. Where the balancer's goals conflict, they have this priority:
  *
  * 1. An operator's choice of a leader stays (leader-round.ts).
  * 2. Leaders follow their placement rules, as far as healthy hosts (../eligibility.ts) allow.
@@ -76,7 +76,7 @@ export function* balanceLeaders(ctx: PlanContext): SteppedComputation<LeaderBala
   const { actions, transfers, total, isCutShort } = round;
   const transferred = new Set(transfers.map(({ shardId }) => shardId));
   // The next round may be skipped while the inputs equal `balancedAt`. Obstacles and backoffs can end without a change
-  // of the inputs, for example when a member has caught up, so `balancedAt` stays unset while there are any.
+  // of the inputs, for example when a member has caught up. So `balancedAt` stays unset until they have all ended.
   const isWaiting = isCutShort || total.obstacles.size > 0 || receivers.length < eligible.length;
   memory.leaderBalance = {
     lastRound: transfers,
@@ -137,8 +137,8 @@ function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whySt
 }
 
 /**
- * Finds the running hosts that have replicas but fewer than their share of the leaders, and explains why they are not
- * allowed to get more.
+ * Finds the running hosts that have replicas, but lead less than their share of the shards. Explains why these hosts
+ * are not allowed to get more leaders.
  */
 function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): Wait[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {

@@ -34,8 +34,8 @@ import {
 /** The maximum number of shards that one round of balancing checks for better hosts. */
 const PATROL_MAX = 4_000;
 /**
- * The pause between balancing rounds while small shards are moving. They move within a second or two, so the usual
- * pause would leave the hosts idle.
+ * The pause between balancing rounds while small shards are moving. Small shards move within a second or two, so the
+ * usual pause would leave the hosts idle.
  */
 const SMALL_MOVES_PAUSE_MS = 500;
 
@@ -78,8 +78,8 @@ export function* balanceReplicas(
 
 /**
  * Returns why replica balancing must wait, or undefined if it may run. No replica moves while a host with members is
- * missing, because the host's return would undo the moves. That wait ends when the host counts as down, because its
- * replicas then either get replaced, or cannot be replaced.
+ * missing, because the host's return would undo the moves. That wait ends when the host counts as down. From then on,
+ * the host's replicas either get replaced or cannot be replaced.
  */
 function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefined {
   if (isBusy) return { kind: "repairs" };
@@ -158,8 +158,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     const cost = spreadCost(ctx, about, oldMember.hostId);
     if (cost.every((c) => c === 0)) continue;
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true, mark: "relief" });
-    // Try a new host first, and then the host of a non-voting member, which may be the only better host. That member
-    // then becomes the voter, and a repair adds a new non-voting member elsewhere.
+    // Try a new host first, and then the host of a non-voting member, which may be the only better host. In that case
+    // the non-voting member becomes the voter, and a repair adds a new non-voting member elsewhere.
     for (const place of [
       "place" in placement ? placement.place : undefined,
       chooseNonVoterToPromote(ctx, facts, oldMember),
@@ -189,7 +189,7 @@ function moveFollowerOfHotShard(
   stuck: BlockedHotShard,
 ): PlannedAction[] {
   const moved = recentMoves(ctx).get(stuck.shard.shardId);
-  // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
+  // The load changes only after a move has finished and the new host leads the shard, so the next move waits.
   if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
   const facts = factsIfMovable(ctx, stuck.shard);
   if (facts === undefined) return [];

@@ -1,6 +1,6 @@
 /**
- * Measures thrashing: how many moves are soon followed by another move of the same shard. A high share shows that
- * balancing does not converge.
+ * Measures thrashing: how many moves are soon followed by another move of the same shard. A high share of such moves
+ * shows that balancing does not converge.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterView } from "../../db/index.js";

@@ -1,6 +1,6 @@
 /**
- * Estimates the CPU use of each shard, and of each host after the leadership transfers that the current balancing round
- * has planned. Percentages refer to one core.
+ * Estimates the CPU use of each shard and each host. A host's estimate includes the effect of the leadership transfers
+ * that the current balancing round has planned. Percentages refer to one core.
  */
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
@@ -8,8 +8,9 @@ import type { ShardLeadership } from "./leader-tally.js";
 
 /** The load of two hosts counts as uneven if their CPU use differs by at least this much. */
 const CPU_GAP_PERCENT = 30;
-/** A shard counts as hot if its CPU use is at least `HOT_PERCENT`, and as idle if it is below `IDLE_PERCENT`. */
+/** A shard counts as hot if its CPU use is at least this percentage. */
 export const HOT_PERCENT = 5;
+/** A shard counts as idle if its CPU use is below this percentage. */
 const IDLE_PERCENT = 0.5;
 /**
  * A shard's leadership moves to a less busy host only if the shard's CPU use is at most this fraction of the difference
@@ -53,7 +54,10 @@ export class CpuLoads {
     return requests === 0 ? 0 : (this.#reported(hostId) * requests) / (this.#requests.get(hostId) ?? requests);
   }
 
-  /** Returns the hosts that are so much less busy that they should lead this shard instead, the least busy first. */
+  /**
+   * Returns the hosts that should lead this shard instead, because they are much less busy than the leader's host. The
+   * least busy host comes first.
+   */
   coolerHosts(led: ShardLeadership): HostId[] {
     const limit = this.#expected(led.leader.hostId) - Math.max(CPU_GAP_PERCENT, this.percentOf(led) / GAP_SHARE_MAX);
     const cooler = [...this.#receivers].filter(
@@ -62,7 +66,10 @@ export class CpuLoads {
     return cooler.sort((a, b) => this.#expected(a) - this.#expected(b));
   }
 
-  /** True if this transfer, which would only even out the numbers of leaders, would bring load back to a busy host. */
+  /**
+   * Checks a transfer whose only purpose is to even out the numbers of leaders. Returns true if the transfer would
+   * bring load back to a busy host.
+   */
   wouldUndoRelief(led: ShardLeadership, to: HostId): boolean {
     const { memory } = this.#ctx;
     const { hostId, info } = led.leader;
@@ -73,9 +80,9 @@ export class CpuLoads {
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
     if (percent < IDLE_PERCENT || there <= here) return false;
     if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
-    // The target may be a slower machine, on which the shard would cost more than estimated. So a host from which a hot
-    // shard was moved away takes no load from a less busy host. This lasts for a cooldown, which is renewed for as long
-    // as balancing keeps trying to give the host such load.
+    // The target may be a slower machine, on which the shard would cost more than estimated. So after a hot shard has
+    // moved away from a host, that host takes no load from a less busy host during a cooldown. The cooldown is renewed
+    // for as long as balancing keeps trying to give the host such load.
     const relieved = ["hostRelieved", to, this.#ctx.host(to)?.returnedMs] as const;
     if (memory.isCooling(relieved)) memory.startCooldown(relieved);
     return memory.isCooling(relieved);

@@ -1,7 +1,8 @@
 /**
- * Evens out the hosts' leader counts in one tally, which covers either all shards (the total) or one group of shards,
- * such as a keyspace. It uses single transfers and chains of transfers. A chain is needed if the host with too many
- * leaders shares no shard with the host that has too few: A passes a leader to B, and B passes another leader to C.
+ * Evens out the hosts' leader counts in one tally. A tally covers either all shards (the total) or one group of shards,
+ * such as a keyspace. The balancer uses single transfers and chains of transfers. A chain is needed if the host with
+ * too many leaders shares no shard with the host that has too few: A passes a leader to B, and B passes another leader
+ * to C.
  *
  * A chain that evens out a group also changes the total counts of its first and last host. If that would make the total
  * less even, the chain continues through other groups until it is back at its first host. The simplest case is a swap:
@@ -15,8 +16,8 @@ import type { LeaderBalancingRun } from "./leader-round.js";
 import type { LeaderTally, ShardLeadership } from "./leader-tally.js";
 
 /**
- * Limits the searches of a balancing round to a few times the cost of counting the leaders, because repairs have to
- * wait until the plan is complete.
+ * Limits the search steps in a balancing round, so that searching costs at most a few times as much as counting the
+ * leaders. The limit is needed because repairs have to wait until the plan is complete.
  */
 const SEARCH_STEPS_MAX = { base: 200_000, perShard: 10 };
 
@@ -30,12 +31,15 @@ interface OpenEnd {
   readonly hostId: HostId;
   readonly tally: LeaderTally;
   /**
-   * The host that receives this leadership may keep it, instead of passing one on, if its count is below this value.
+   * If the receiving host's leader count is below this value, that host may keep the leadership, and need not pass on
+   * another leadership.
    */
   readonly keepsBelow: number;
 }
 
-/** Transfers leaderships away from the hosts with the most, until no chain of up to `lengthMax` transfers helps. */
+/**
+ * Transfers leaderships away from the hosts with the most leaders, until no chain of up to `lengthMax` transfers helps.
+ */
 export function* evenOutLeaderCounts(
   round: LeaderBalancingRun,
   tally: LeaderTally,
@@ -68,15 +72,16 @@ class ChainSearch {
   readonly #start: HostId;
   readonly #queue: OpenEnd[];
   /**
-   * The visited set of the search: for each tally and host, the highest `keepsBelow` of a chain that has reached it.
+   * The visited set of the search. For each tally and host, it holds the highest `keepsBelow` among the chains that
+   * have reached the host.
    */
   readonly #reached = new Map<LeaderTally, Map<HostId, number>>();
   /**
-   * A chain can span several groups of shards, such as keyspaces. `#keepers` are the hosts at which a chain's part in
-   * one group has ended: the host keeps the leadership that it receives, instead of passing one on. `#givers` are the
-   * hosts from which a chain has then continued with a shard of another group.
+   * A chain can span several groups of shards, such as keyspaces. A keeper is a host at which a chain has ended within
+   * one group: the host keeps the leadership that it receives, instead of passing on another leadership.
    */
   readonly #keepers = new Set<HostId>();
+  /** The hosts from which a chain, after reaching a keeper, has continued with a shard of another group. */
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
 
@@ -108,9 +113,9 @@ class ChainSearch {
    * Removes from `donors` the hosts from which a search would fail too. Call it only after a search without a length
    * limit has failed.
    *
-   * A host that this search has reached has at most as many leaders as the start host, and can reach only hosts that
-   * this search has tried already. So a search from there is hopeless. The exception is a host to which a chain can
-   * return (`#givers`), which therefore stays in `donors`.
+   * Consider a host that this search has reached. It has at most as many leaders as the start host, and can reach only
+   * hosts that this search has tried already. So a search from that host is hopeless. The exception is a host to which
+   * a chain can return (`#givers`). Such a host stays in `donors`.
    */
   dropHopeless(donors: Set<HostId>): void {
     for (const hostId of this.#reached.get(this.#tally)?.keys() ?? []) {
@@ -119,8 +124,8 @@ class ChainSearch {
   }
 
   /**
-   * Returns the hosts to which the chain can continue. For its first transfer, those with the fewest leaders come
-   * first.
+   * Returns the hosts to which the chain can continue. For the chain's first transfer, the hosts with the fewest
+   * leaders come first.
    */
   #targetsOf({ chain, tally, hostId }: OpenEnd): HostId[] {
     const { total } = this.#round;
@@ -163,7 +168,7 @@ class ChainSearch {
     const { total, groups } = this.#round;
     this.#keepers.add(keeper);
     // Skip the other hosts if an earlier keeper had a total at least as low, because the call for that keeper has
-    // already tried all of them.
+    // already tried all those hosts.
     const others = total.count(keeper) < this.#lowestKeeperTotal ? [...total.counts.keys()] : [];
     this.#lowestKeeperTotal = Math.min(this.#lowestKeeperTotal, total.count(keeper));
     for (const hostId of [keeper, ...others.filter((other) => total.count(keeper) < total.harmlessBelow(other))]) {

@@ -1,6 +1,6 @@
 /**
- * Moves replicas from hosts with many to hosts with few, until no two hosts that can exchange a replica differ by more
- * than the tolerance. Open moves count as done.
+ * Moves replicas from hosts with many to hosts with few, until the replica counts are within the tolerance for every
+ * pair of hosts that can exchange a replica. Open moves count as done.
  *
  * The emptiest hosts often cannot take replicas from the fullest hosts, because a shard must stay spread over its zones
  * and machines. Trying all pairs would be too slow for hundreds of hosts. So each host is compared with the emptiest
@@ -27,7 +27,7 @@ const TARGETS_MAX = 8;
 const SHARDS_TRIED_MAX = 64;
 /**
  * Once some move is possible, the search looks for a shard whose move also evens out the shard's group, such as its
- * keyspace (see `createBalanceGroupNamer`). It tries this many groups, and this many shards of each.
+ * keyspace (see `createBalanceGroupNamer`). The search tries this many groups, and this many shards of each group.
  */
 const GROUP_TRIES = 8;
 /**
@@ -50,8 +50,8 @@ export class ReplicaBalancingRun {
   readonly #counts: Map<HostId, number>;
   readonly #tolerance: number;
   /**
-   * The shards that each host will have after the moves in progress, by group (such as a keyspace). A host's shards are
-   * listed when they are first needed.
+   * For each host, the shards that it will have when the current moves have finished, listed by group (such as a
+   * keyspace). A host's shards are listed when they are first needed.
    */
   readonly #groups = new Map<HostId, Map<string, ShardId[]>>();
   #groupOf: ((shard: ShardRecord) => string) | undefined;
@@ -82,8 +82,8 @@ export class ReplicaBalancingRun {
   }
 
   /**
-   * Explains the largest difference in replicas within each zone or, if every zone is even, the largest difference
-   * overall.
+   * Explains the largest difference in replica counts within each zone. If every zone is even, explains the largest
+   * difference among all hosts instead.
    */
   explain(): Wait[] {
     const zones = [...new Set(this.#hosts.map(zoneOf))].map((zone) =>

@@ -22,15 +22,18 @@ import type { ShardLeadership } from "./leader-tally.js";
 /**
  * When the leadership of a hot (CPU-intensive) shard moves, another leadership may move the other way in exchange, to
  * keep the numbers of leaders even. That other shard must have at most this fraction of the hot shard's requests.
- * Requests are compared instead of CPU use, because equal shards look hotter on a slow machine, which would then
- * exchange them with a fast machine forever.
+ * Requests are compared instead of CPU use, because equal shards look hotter on a slow machine. If CPU use were
+ * compared, a slow machine and a fast machine would exchange such shards forever.
  */
 const EXCHANGE_SHARE_MAX = 0.25;
 
 /** A hot (CPU-intensive) shard that cannot be led on a less busy host, because it has no voter there. */
 export interface BlockedHotShard {
   readonly shard: ShardRecord;
-  /** The hosts that are so much less busy that they should lead the shard instead, the least busy first. */
+  /**
+   * The hosts that should lead the shard instead, because they are much less busy than the leader's host. The least
+   * busy host comes first.
+   */
   readonly coolerHosts: readonly HostId[];
 }
 
