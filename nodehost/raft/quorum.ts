@@ -1,4 +1,7 @@
-/** Quorum calculations: pure functions over one value per voter and witness. No other member counts (R13). */
+/**
+ * Quorum calculations: pure functions over one value per voter and witness. No other member counts (invariant R13 in
+ * test/sim/raft/invariants/).
+ */
 import { defined } from "../../shared/assert.js";
 
 /** The size of a majority of `members`: the smallest size at which any two sets of members overlap. */
@@ -7,8 +10,8 @@ export function quorumOf(members: number): number {
 }
 
 /**
- * Returns the largest value that a quorum of the members has reached: for example, 5 for [7, 5, 3]. Returns −1 without
- * members. Sorts `values` in place.
+ * Returns the largest value that a quorum of the members has reached: for example, 5 for [7, 5, 3]. Returns −1 if there
+ * are no members. Sorts `values` in place.
  */
 export function quorumValue(values: number[]): number {
   for (let i = 1; i < values.length; i++) {
@@ -30,7 +33,7 @@ function at(values: readonly number[], index: number): number {
 /** The state of an election: "open" while the missing votes can still decide it. */
 export type VoteResult = "won" | "lost" | "open";
 
-/** Outcome of an election among `members`. Responses of other replicas do not count. */
+/** Outcome of an election among `members`. Responses from replicas that are not in `members` do not count. */
 export function voteResult(members: readonly number[], votes: { get(id: number): boolean | undefined }): VoteResult {
   let granted = 0;
   let refused = 0;

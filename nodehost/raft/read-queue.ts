@@ -1,13 +1,14 @@
 /**
- * Pending ReadIndex requests; the rules are in readindex.ts. A leader has requests that wait for the next heartbeat
- * round, and rounds that wait for confirmation. Any other member has the requests that it forwarded to the leader.
+ * Pending ReadIndex requests; the rules are in readindex.ts. On a leader, the queue holds requests that wait for the
+ * next heartbeat round, and rounds that wait for confirmation. On any other member, it holds the requests that the
+ * member forwarded to the leader.
  */
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 
 export interface ReadRequest {
-  /** Member that sent the request; the leader's id for a local one. */
+  /** Member that sent the request; the leader's own id if the request is local. */
   readonly from: ReplicaId;
   readonly key: RequestKey;
 }

@@ -1,8 +1,8 @@
 /**
- * Linearizable reads with ReadIndex (thesis 6.4): a leader that has committed an entry of its own term (P03) confirms
- * its leadership with one heartbeat round per batch of requests. Round numbers are unique, and a response to round r
- * confirms all rounds ≤ r, because heartbeat r was sent after they had begun (P04). Other members ask the leader for
- * the read index and answer from their own state.
+ * Linearizable reads with ReadIndex (thesis 6.4): a leader that has committed an entry of its own term (P03 in
+ * docs/internals/pitfalls.md) confirms its leadership with one heartbeat round per batch of requests. Round numbers are
+ * unique, and a response to round r confirms all rounds ≤ r, because heartbeat r was sent after those rounds had begun
+ * (P04). Other members ask the leader for the read index and answer from their own state.
  */
 import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/raft/message.js";
@@ -70,7 +70,10 @@ export function readRoundDue(s: RaftState): boolean {
   );
 }
 
-/** Starts one heartbeat round for all waiting reads. The only voter of a shard confirms the round immediately. */
+/**
+ * Starts one heartbeat round for all waiting reads. If this leader is the shard's only voter, it confirms the round
+ * immediately.
+ */
 export function startReadRound(s: RaftState): void {
   if (!readRoundDue(s)) return;
   const { reads } = s;
@@ -111,14 +114,14 @@ function answer(s: RaftState, request: ReadRequest, index: Index): void {
 }
 
 /**
- * Leadership is lost: drops the local requests. Members that forwarded requests drop them when they learn of the new
- * term.
+ * Drops this replica's own read requests when it loses its leadership. Requests that other members forwarded are
+ * dropped by those members, when they learn of the new term.
  */
 export function abandonLeaderReads(s: RaftState): void {
   for (const request of s.reads.takeAll()) if (request.from === s.id) dropRead(s, request.key, "leaderChanged");
 }
 
-/** The leader changed: drops the requests that were forwarded to the old one. */
+/** Called when the leader has changed. Drops the read requests that were forwarded to the old leader. */
 export function abandonForwardedReads(s: RaftState): void {
   for (const key of s.reads.forwarded.values()) dropRead(s, key, "leaderChanged");
   s.reads.forwarded.clear();
@@ -126,7 +129,7 @@ export function abandonForwardedReads(s: RaftState): void {
 
 /**
  * Sends a heartbeat that carries the number of the newest unconfirmed ReadIndex round. The commit index in the
- * heartbeat never exceeds the peer's match index (P02).
+ * heartbeat never exceeds the peer's match index (P02 in docs/internals/pitfalls.md).
  */
 export function sendHeartbeat(s: RaftState, peer: Progress): void {
   const { shardId, id: from, term, lineage } = s;

@@ -16,14 +16,14 @@ import type { RaftState } from "./state.js";
 /**
  * Returns the change to append, or undefined if the leader must refuse it.
  *
- * The leader has no contact with a new voter before it is a member, and so cannot count on it. If the quorum would
- * depend on the new voter, it therefore first joins as a non-voting member, and is promoted when it has caught up
- * (`JOINING_PROMOTION_POLICY` in promotion.ts).
+ * The leader has no contact with a new voter until that voter is a member, and so cannot count on it. Therefore, if the
+ * quorum would depend on the new voter, the voter first joins as a non-voting member, and is promoted when it has
+ * caught up (`JOINING_PROMOTION_POLICY` in promotion.ts).
  *
  * A witness cannot join this way, so a witness on which the quorum would depend is refused. The one exception is the
  * first witness of a sole voter, which could never be added otherwise. The proposer first probes that witness's host,
- * and sets `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because
- * in the log it would disable the checks when the change is applied.
+ * and sets `bootstrap` on the change if the host answers. That flag is cleared before the change is appended, because a
+ * flag that reached the log would disable the checks when the change is applied.
  */
 export function toSafeConfigChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
   if (change.kind === "addWitness" && change.bootstrap) {
@@ -54,9 +54,9 @@ export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
 }
 
 /**
- * True if `change` is a valid addition of a voter or witness, or a valid promotion of a non-voting member. Any other
- * such request is refused when it is applied. The result can be predicted here because no other change is pending, so
- * `change` will be applied to the current membership.
+ * True if `change` is a valid addition of a voter or witness, or a valid promotion of a non-voting member. An invalid
+ * addition or promotion is refused when it is applied. The result can be predicted here because no other change is
+ * pending, so `change` will be applied to the current membership.
  */
 function isAddition(membership: Membership, change: ConfigChange): boolean {
   const { kind, replicaId, expectedConfigChangeIndex: expected } = change;

@@ -1,9 +1,10 @@
 /**
  * Replication on the leader: sends entries to peers and advances the commit index.
  *
- * A leader never removes or replaces entries of its own log (R11). It commits an entry of its own term, and with it all
- * earlier entries, once a quorum has stored that entry durably. The leader itself counts towards that quorum only for
- * the entries that are durable in its own log (P01, P09, R5).
+ * A leader never removes or replaces entries of its own log (R11 in test/sim/raft/invariants/). It commits an entry of
+ * its own term, and with it all earlier entries, once a quorum has stored that entry durably. The leader itself counts
+ * towards that quorum only for the entries that are durable in its own log (R5; P01 and P09 in
+ * docs/internals/pitfalls.md).
  */
 
 import { defined } from "../../shared/assert.js";
@@ -40,10 +41,10 @@ export function maybeCommit(s: RaftState): void {
  * Sends every peer the entries that its in-flight window allows. Called once per `takeOutput`, so that all proposals
  * since the last output travel in one message.
  *
- * If the commit index has advanced but there are no entries to send, the commit index is delayed until the next output,
- * because clients that were just answered usually propose again, and the message with their entries then carries it. It
- * is not delayed during a membership change: a removed member would no longer be a peer at the next output, and would
- * not learn that its removal is committed.
+ * If the commit index has advanced but there are no entries to send, the leader delays sending the commit index until
+ * the next output. Clients that were just answered usually propose again, and the message with their entries then
+ * carries the commit index. There is no such delay during a membership change: a removed member would no longer be a
+ * peer at the next output, and would not learn that its removal is committed.
  */
 export function replicateToPeers(s: RaftState): void {
   const commitWaited = s.commitWaited || s.log.pendingConfigs.length > 0;
@@ -76,7 +77,8 @@ function feed(s: RaftState, peer: Progress, commitWaited: boolean): void {
 }
 
 /**
- * Sends one message with the entries from `next` on, or an empty one. Returns false if the entries are not available.
+ * Sends one message with the entries from `peer.next` on, or an empty message. Returns false if the entries are not
+ * available.
  */
 function sendReplicate(s: RaftState, peer: Progress): boolean {
   const prevIndex = peer.next - 1;
@@ -108,9 +110,9 @@ function sendEmpty(s: RaftState, peer: Progress): void {
 /**
  * Sends a Replicate with `blocks`.
  *
- * Some empty messages (`emptyDue`) ask for an acknowledgement, for example because one was lost. But a member does not
- * answer a message that only advances its commit index. So such an empty message must not carry a higher commit index
- * than the preceding heartbeat, which has `min(peer.match, commit)`.
+ * Some empty messages (`emptyDue`) ask for an acknowledgement, for example because an earlier acknowledgement was lost.
+ * But a member does not answer a message that only advances its commit index. So such an empty message must not carry a
+ * higher commit index than the preceding heartbeat, which carries `min(peer.match, commit)`.
  */
 function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readonly EntryBlock[]): void {
   const { shardId, id: from, term, lineage } = s;
@@ -136,7 +138,8 @@ function sendBlocks(s: RaftState, peer: Progress, prevTerm: Term, blocks: readon
 }
 
 /**
- * Returns the blocks for the next message to `peer`. Undefined if they are compacted or must be read from disk first.
+ * Returns the blocks for the next message to `peer`. Returns undefined if the blocks are compacted or must be read from
+ * disk first.
  */
 function collect(s: RaftState, peer: Progress): EntryBlock[] | undefined {
   const blocks: EntryBlock[] = [];
@@ -229,7 +232,10 @@ function seemsLost(s: RaftState, peer: Progress): boolean {
   return peer.match < lastSendableIndex(s, peer) && s.nowMs - peer.entriesSentMs >= 2 * peer.answerMs;
 }
 
-/** True if the leader was in contact with a quorum, itself included, within an election timeout (P20). */
+/**
+ * True if the leader was in contact with a quorum, itself included, within an election timeout (P20 in
+ * docs/internals/pitfalls.md).
+ */
 export function hasQuorumContact(s: RaftState): boolean {
   const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.nowMs : s.peer(id).contactMs);
@@ -269,8 +275,9 @@ function snapshotOverdue(s: RaftState, peer: Progress): boolean {
 
 /**
  * True for an acknowledgement that neither commits an entry nor allows the leader to send more, so that handling it can
- * be deferred until the next input. With three voters, this is usually true of the slower follower's acknowledgement.
- * It must be handled before the next heartbeat is due, because it also counts as contact.
+ * be deferred until the next input. With three voters, this is usually true of the slower follower's acknowledgement. A
+ * deferred acknowledgement must be handled before the next heartbeat is due, because it also counts as contact with the
+ * peer.
  */
 export function mayWait(s: RaftState, m: Message): boolean {
   if (m.type !== MessageType.ReplicateResp || m.rejected || m.index > s.log.commit || m.term !== s.term) return false;
@@ -334,7 +341,7 @@ function onRejected(s: RaftState, peer: Progress, m: ReplicateRespMessage): void
 
 /**
  * Returns the largest index ≤ `index` whose term in this log is ≤ `term`. The arguments describe the other replica's
- * log, whose entries up to `index` have at most that term. So between the result and `index` the two logs cannot match,
+ * log, whose entries up to `index` have a term ≤ `term`. So between the result and `index` the two logs cannot match,
  * and each round trip skips at least one conflicting term.
  */
 export function findConflictByTerm(s: RaftState, index: Index, term: Term): Index {

@@ -61,8 +61,8 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
 /**
  * Makes this replica a follower of `leaderId` (0 = unknown) in `term`.
  *
- * A replica that already is a follower keeps its election deadline. The term may have been raised by a candidate to
- * which this replica refuses its vote, and such a candidate must not postpone this replica's own campaign.
+ * A replica that already is a follower keeps its election deadline. The term may have been raised by a candidate that
+ * does not get this replica's vote. Such a candidate must not postpone this replica's own campaign.
  */
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
   const wasTransferring = isTransferring(s);

@@ -1,7 +1,8 @@
 /**
  * Every message of the core goes through `send`. Messages that carry the current term wait here until that term is
- * durable, because otherwise a crash could make this replica forget a term that it has announced (R9). Pre-votes,
- * granted pre-votes, CommitNews and removal notices state nothing about the sender's term and do not wait.
+ * durable, because otherwise a crash could make this replica forget a term that it has announced (R9 in
+ * test/sim/raft/invariants/). Pre-votes, granted pre-votes, CommitNews and removal notices state nothing about the
+ * sender's term and do not wait.
  */
 import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
@@ -42,7 +43,7 @@ export function sendDeferredMessages(s: RaftState): void {
   s.out.messages = [...s.out.messages, ...waiting];
 }
 
-/** Discards the waiting messages of a term that ended before it was durable. */
+/** Discards the messages that waited for a term to become durable, when that term has ended first. */
 export function dropDeferredMessages(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;

@@ -9,8 +9,8 @@ import type { RaftState } from "./state.js";
 
 /**
  * Records that a new snapshot of this replica is durable. Lagging peers get this snapshot from now on, and the log is
- * compacted up to `compactTo` at most: never beyond the snapshot or the applied index, and not while the replica
- * restores a snapshot.
+ * compacted up to `compactTo` at most. The log is never compacted beyond the snapshot or the applied index, and not at
+ * all while the replica restores a snapshot.
  */
 export function snapshotCreated(s: RaftState, meta: SnapshotMeta, compactTo: Index): void {
   if (s.snapshot === undefined || s.snapshot.index < meta.index) s.snapshot = meta;

@@ -89,7 +89,7 @@ export class RaftState {
    * Packing (row.ts) must account for every field below.
    */
   readonly packed = false;
-  /** Only `reconfigure` replaces it. */
+  /** Only `reconfigure` replaces the configuration. */
   config: RaftConfig;
   readonly shardId: ShardId;
   readonly id: ReplicaId;
@@ -122,15 +122,15 @@ export class RaftState {
   term: Term;
   vote: ReplicaId;
   leaderId: ReplicaId = 0;
-  /** Membership as applied. */
+  /** The membership that this replica has applied. */
   membership: Membership;
   /** This replica is a voter of `membership`. */
   isVoter = false;
   /** Members that count towards quorums: voters and witnesses of `membership`. */
   voterIds: readonly ReplicaId[] = [];
   /**
-   * The lineage that this replica sends with every message; it never decreases. A joining replica that has not yet
-   * applied the entry that adds it adopts a higher lineage from the messages it receives.
+   * The lineage that this replica sends with every message; it never decreases. Until a joining replica has applied the
+   * entry that adds it, the replica adopts a higher lineage from the messages that it receives.
    */
   lineage: number;
   /** Newest local snapshot, for peers that need compacted entries. */
@@ -154,13 +154,13 @@ export class RaftState {
   /** This replica campaigns only if no other member wins (`avoidLeadership` in timers.ts). */
   avoidsLeadership = false;
   /**
-   * Set if TimeoutNow arrived before this replica had applied the pending membership change: the term in which the
-   * leader sent it. The campaign then starts when the change is applied. 0 = none.
+   * The term in which the leader sent TimeoutNow, if that message arrived before this replica had applied the pending
+   * membership change. The campaign then starts when the change is applied. 0 = none.
    */
   askedTerm: Term = 0;
   electionDeadlineMs: TimeMs = 0;
   leaderContactMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Start of the time without a known leader. Only valid while `leaderId` is 0. */
+  /** Time since which this replica has known no leader. Only valid while `leaderId` is 0. */
   leaderlessSinceMs: TimeMs;
   /** Voters and witnesses that answered a campaign since `leaderlessSinceMs`, with the time of their last answer. */
   readonly answeredMs = new LazyMap<ReplicaId, TimeMs>();
@@ -188,8 +188,8 @@ export class RaftState {
    */
   activeMs: TimeMs = 0;
   /**
-   * Time at which the leader was elected or woke up. It counts as contact with every member, so that check-quorum gives
-   * them an election timeout to answer.
+   * Time at which the leader was elected or woke up. That moment counts as contact with every member, so that
+   * check-quorum gives the members an election timeout to answer.
    */
   contactSinceMs: TimeMs = Number.NEGATIVE_INFINITY;
   replicateDue = false;
@@ -216,7 +216,10 @@ export class RaftState {
    * automatically (promotion.ts). The set has only the additions that this replica has applied since its last start.
    */
   readonly joining = new Set<ReplicaId>();
-  /** On a leader: number of the newest lease request, and the send times of the recent ones. */
+  /**
+   * On a leader: `leaseRound` is the number of the newest lease request, and `leaseAsked` has the send times of the
+   * recent requests.
+   */
   leaseRound = 0;
   leaseAsked = new LazyMap<number, TimeMs>();
   /**
@@ -240,7 +243,7 @@ export class RaftState {
   unsavedSnapshot: SnapshotMeta | undefined;
   removed: "removed" | "superseded" | undefined;
   blockedReason: BlockedReason | undefined;
-  /** Leader, term and removal as of the last output. */
+  /** The `reported…` fields are the values of `leaderId`, `term` and `removed` as of the last output. */
   reportedLeaderId: ReplicaId = 0;
   reportedTerm: Term;
   reportedRemoved: "removed" | "superseded" | undefined;
@@ -292,7 +295,10 @@ export class RaftState {
     return defined(this.peers.get(id), "a leader knows the progress of every member");
   }
 
-  /** Term at `index` ≤ last, from memory or disk; undefined if compacted. */
+  /**
+   * Returns the term at `index`, from memory or disk, or undefined if that entry is compacted. `index` must not exceed
+   * `log.last`.
+   */
   termAt(index: Index): Term | undefined {
     assert(index <= this.log.last, "the disk may still hold what was removed from the log");
     return this.log.term(index) ?? this.reader.term(index);

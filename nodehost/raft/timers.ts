@@ -1,6 +1,6 @@
 /**
- * Timers: heartbeats, check-quorum and the deadlines of transfers and promotions on a leader, the election timeout on
- * all other members.
+ * The timers of the core. A leader has heartbeats, check-quorum, and the deadlines of transfers and promotions. All
+ * other members have the election timeout.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 import { ISOLATED_HEARTBEAT_TIMEOUTS } from "./constants.js";
@@ -43,7 +43,7 @@ function leaderTick(s: RaftState): void {
   }
   // Without check-quorum, a leader that has lost contact with its quorum (`cutOff`) does not step down. Instead it
   // sends heartbeats so rarely that the followers which still receive them can elect another leader between two
-  // heartbeats (P17).
+  // heartbeats (P17 in docs/internals/pitfalls.md).
   const intervalMs = s.cutOff ? ISOLATED_HEARTBEAT_TIMEOUTS * s.config.electionTimeoutMs : s.config.heartbeatIntervalMs;
   // Add the interval to the due time, not to the current time. Ticks are handled slightly late. If the interval were
   // counted from now, the next heartbeat would be due just after the next tick, and so would wait for the tick after
@@ -62,9 +62,9 @@ export function stepDown(s: RaftState): void {
 }
 
 /**
- * Keeps this replica from leading while its host is drained of leaders: it ignores TimeoutNow, and waits some extra
- * election timeouts before it campaigns. If no other member wins in that time it campaigns anyway, because a leader on
- * this host is better than no leader. A current leader keeps leading until somebody transfers its leadership.
+ * Keeps this replica from leading while its host is drained of leaders. The replica ignores TimeoutNow, and waits some
+ * extra election timeouts before it campaigns. If no other member wins in that time it campaigns anyway, because a
+ * leader on this host is better than no leader. A current leader keeps leading until somebody transfers its leadership.
  */
 export function avoidLeadership(s: RaftState, on: boolean): void {
   s.avoidsLeadership = on;

@@ -2,7 +2,7 @@
  * Leadership transfer on the leader (thesis 3.10): the leader refuses proposals, sends the target the rest of the log,
  * and then TimeoutNow, which makes the target campaign immediately.
  *
- * Invariants (R19):
+ * Invariants (R19 in test/sim/raft/invariants/):
  * - TimeoutNow goes only to another voter that has stored the whole log durably, and never while a membership change is
  *   still unapplied on the leader.
  * - The leader's log does not grow during a transfer.
@@ -23,8 +23,8 @@ const SUCCESSOR_TIMEOUTS = 3;
 
 /**
  * Begins a leadership transfer, or returns the reason for refusing it. The transfer ends when the next leader is known.
- * Otherwise it ends after one election timeout, and this leader then accepts proposals again (P19). Reads continue
- * during the transfer, because a heartbeat round confirms them as usual.
+ * If none is known after one election timeout, the transfer also ends, and this leader accepts proposals again (P19 in
+ * docs/internals/pitfalls.md). Reads continue during the transfer, because a heartbeat round confirms them as usual.
  */
 export function beginTransfer(s: RaftState, target: ReplicaId): TransferRefusal | undefined {
   if (s.role !== "leader") return "notLeader";

@@ -14,8 +14,8 @@ export type RaftRole = "follower" | "preCandidate" | "candidate" | "leader";
 /** The conditions under which a leader automatically promotes a non-voting member to voter. */
 export interface PromotionPolicy {
   /**
-   * The member counts as caught up if it lags by at most this many entries at the end of a catch-up round, in which it
-   * replicates everything that the leader's log contained when the round began.
+   * The member counts as caught up if it lags by at most this many entries at the end of a catch-up round. In one
+   * round, the member replicates everything that the leader's log contained when the round began.
    */
   readonly maxLagEntries: number;
   /**
@@ -29,7 +29,7 @@ export interface PromotionPolicy {
 
 /** The settings of lease reads, which let a leader serve reads without a heartbeat round (lease.ts). */
 export interface LeaseConfig {
-  /** Maximum relative error of any member's clock rate, from 0 to below 1. */
+  /** Maximum relative error of any member's clock rate. It is at least 0 and less than 1. */
   readonly clockDriftRatio: number;
 }
 
@@ -96,7 +96,7 @@ export type TunableRaftConfig = Pick<
 /** Reads entries that the core no longer keeps in memory. */
 export interface LogReader {
   /**
-   * Returns blocks from `first` up to `last` at most, about `maxBytes` of them.
+   * Returns about `maxBytes` bytes of blocks, from index `first` up to index `last` at most.
    * - "pending": the blocks are being read from disk. The caller of the core calls `Raft.entriesFetched` when they are
    *   available.
    * - "compacted": the blocks are deleted, and the core sends a snapshot instead.
@@ -111,7 +111,9 @@ export interface RaftStart {
   readonly hardState: HardState;
   /** Membership as of `applied`. */
   readonly membership: Membership;
-  /** Last applied index: that of the snapshot or, without one, the index before the log. */
+  /**
+   * Last applied index: the snapshot's index or, if there is no snapshot, the index just before the log's first entry.
+   */
   readonly applied: Index;
   /**
    * Last index that an on-disk state machine already contains; 0 if the state machine is not of that kind.
@@ -121,10 +123,13 @@ export interface RaftStart {
    * leader's commit index. And without that follower, the leader might be unable to commit anything.
    */
   readonly held: Index;
-  /** First index in the log, and the term of the entry before it. */
+  /** First index in the log. `precedingTerm` is the term of the entry before that index. */
   readonly first: Index;
   readonly precedingTerm: Term;
-  /** Entries from max(first, applied + 1) to the last: the core keeps all unapplied entries in memory. */
+  /**
+   * The entries from index max(first, applied + 1) to the end of the log, because the core keeps all unapplied entries
+   * in memory.
+   */
   readonly blocks: readonly EntryBlock[];
   readonly last: Index;
   /** Newest snapshot, if any. Followers that need compacted entries get it. */
@@ -185,7 +190,9 @@ export interface Dropped {
 export interface SnapshotRequest {
   readonly to: ReplicaId;
   readonly term: Term;
-  /** The follower is a witness: send `witnessSnapshot` of the newest snapshot's metadata, without data. */
+  /**
+   * The follower is a witness: send no data, only the result of `witnessSnapshot` for the newest snapshot's metadata.
+   */
   readonly witness: boolean;
 }
 
@@ -204,7 +211,7 @@ export interface TransferResult {
   readonly reason: "timeout" | "targetRemoved" | "leadsAgain" | undefined;
   /** The leader sent TimeoutNow to the target, which may therefore still campaign and win after an abort. */
   readonly asked: boolean;
-  /** Current leader, and its term. */
+  /** The current leader. `term` is that leader's term. */
   readonly leaderId: ReplicaId;
   readonly term: Term;
 }
@@ -256,8 +263,8 @@ export interface Output {
   /** Results of promotions, each reported once. */
   readonly promotions: readonly PromotionResult[];
   /**
-   * This replica was removed from the membership, or its membership was superseded by a forced one, for example by a
-   * recovery from a lost quorum or by the import of a snapshot. The caller must stop the replica.
+   * This replica was removed from the membership, or its membership was superseded by a forced membership, for example
+   * by a recovery from a lost quorum or by the import of a snapshot. The caller must stop the replica.
    */
   readonly removed: "removed" | "superseded" | undefined;
 }
@@ -281,8 +288,8 @@ export interface PeerStatus {
   /** True if the peer answered within the last election timeout, or if the shard is quiesced. */
   readonly active: boolean;
   /**
-   * Time of the last contact with the peer or, while the shard is quiesced, with its host. Before the first contact:
-   * when it became a peer.
+   * Time of the last contact with the peer or, while the shard is quiesced, with its host. Before the first contact,
+   * this is the time at which the member became a peer.
    */
   readonly lastContactMs: TimeMs;
 }
@@ -389,11 +396,11 @@ export interface RaftCore {
   readonly leaseUntilMs: TimeMs;
   /**
    * This replica grants no vote before this time, because a leader may hold a read lease from it (lease.ts). With lease
-   * reads, a replica that starts assumes that it has just granted one.
+   * reads enabled, a starting replica assumes that it has just granted a lease.
    */
   readonly promisedUntilMs: TimeMs;
   readonly membership: Membership;
-  /** Counted since this object was created. */
+  /** The counters start when this core is created. */
   readonly counters: Readonly<Counters>;
   /**
    * The shard is quiesced: no heartbeats, no election timer. The engine monitors the hosts of the members instead, and
@@ -485,7 +492,10 @@ export interface RaftCore {
   pack(): boolean;
   /** Gives up leadership or candidacy: the replica becomes a follower without a leader. */
   stepDown(nowMs: TimeMs): void;
-  /** With `on`, this replica campaigns only if no other member wins an election (`avoidLeadership` in timers.ts). */
+  /**
+   * While `on` is true, this replica campaigns only if no other member wins an election (`avoidLeadership` in
+   * timers.ts).
+   */
   avoidLeadership(on: boolean, nowMs: TimeMs): void;
   /**
    * Changes settings at run time. Not allowed with `leaseRead`, because the leases already granted depend on the old

@@ -63,7 +63,7 @@ export function isWellFormedMessage(s: RaftState, m: Message): boolean {
 
 /**
  * Checks the indexes and terms of a Replicate. Also checks that a witness gets only blocks without data, and any other
- * replica only blocks with data (R20).
+ * replica only blocks with data (R20 in test/sim/raft/invariants/).
  */
 function isPlausibleReplicate(s: RaftState, m: ReplicateMessage): boolean {
   if (m.term === 0 || !inRange(m.prevIndex) || !inRange(m.prevTerm) || !inRange(m.commit)) return false;
@@ -86,7 +86,7 @@ function isPlausibleSnapshot(s: RaftState, meta: SnapshotMeta, term: number): bo
   return inRange(meta.term) && meta.term > 0 && meta.term <= term && meta.membership.voters.size > 0;
 }
 
-/** False if the blocks contain a membership change that cannot be decoded. Such a change could never be applied. */
+/** True if every membership change in the blocks can be decoded. An undecodable change could never be applied. */
 export function canDecodeConfigChanges(blocks: readonly EntryBlock[]): boolean {
   for (const block of blocks) if (block.hasConfigChange && decodeBlockConfigChanges(block) === undefined) return false;
   return true;

@@ -8,9 +8,9 @@ import type { Progress } from "./progress.js";
 import type { RaftState } from "./state.js";
 
 /**
- * Last index that the leader may send to this peer. A witness gets only entries that are durable on the leader, so it
- * never has an entry that is on no voter's disk. Otherwise a crash of the leader could leave the witness ahead of all
- * voters, and it would refuse its vote to each of them. Witnesses could also commit entries that no voter has.
+ * Last index that the leader may send to this peer. A witness gets only entries that are durable on the leader, so each
+ * of its entries is also on a voter's disk. Otherwise a crash of the leader could leave the witness ahead of all
+ * voters, and the witness would refuse its vote to each of them. Witnesses could also commit entries that no voter has.
  */
 export function lastSendableIndex(s: RaftState, peer: Progress): Index {
   return peer.witness ? s.log.durable : s.log.last;

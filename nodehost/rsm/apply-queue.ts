@@ -1,9 +1,9 @@
 /**
  * Committed blocks that wait for the state machine, and a cursor within the first of them. The checksum of a block is
- * verified when its first entry is read, which ends the end-to-end check that began at the leader.
+ * verified when its first entry is read. That completes the end-to-end check that began at the leader.
  *
  * Invariant: entries come out once, in index order, and never from a block with a wrong checksum. Blocks must be
- * contiguous: entries that are already queued are skipped, a gap is a bug of the caller.
+ * contiguous: entries that are already queued are skipped, and a gap is a bug in the caller.
  */
 import { AssertionError, assert } from "../../shared/assert.js";
 import { u32At } from "../../shared/codec/bytes.js";
@@ -135,8 +135,8 @@ export class ApplyQueue {
       return undefined;
     }
     try {
-      // The checksum covers only the bytes as they are stored. The content of a compressed block is checked when it is
-      // expanded, which can therefore still fail.
+      // The checksum covers only the bytes as they are stored. The content of a compressed block is checked when the
+      // block is expanded, so expanding can still fail.
       return decompressedEntryCursor(block);
     } catch (error) {
       this.#damage = { index: block.first, message: `block cannot be expanded: ${errorText(error)}` };
