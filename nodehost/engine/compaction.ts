@@ -1,6 +1,6 @@
 /**
  * Compacts the log of a stopped replica on request, as far as its newest snapshot and the `compactionOverhead` in its
- * recorded configuration allow. Snapshotter does this for running replicas.
+ * recorded configuration allow. `Snapshotter` compacts the logs of running replicas.
  */
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";

@@ -1,7 +1,7 @@
 /**
  * Moves all leaderships away from a host, each to its best caught-up voter, so that clients wait for a round trip and
- * not for an election. A leader that cannot be moved in time steps down. From then on the replicas of this host avoid
- * leadership (`avoidLeadership` in nodehost/raft/timers.ts), until the drain ends.
+ * not for an election. A leader that cannot be moved in time steps down. Until the drain ends, the replicas of this
+ * host avoid leadership (`avoidLeadership` in nodehost/raft/timers.ts).
  */
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import { type HostRestartSource, LeaderSpread, shardActivityOf } from "./leader-spread.js";
@@ -56,7 +56,7 @@ export class Drain {
     return result;
   }
 
-  /** Ends the drain: the replicas here campaign like all others again. */
+  /** Ends the drain: the replicas of this host campaign again like any other replica. */
   end(): void {
     this.#avoidLeadership(false);
   }
@@ -128,8 +128,8 @@ async function moveOne(replica: Replica, { endMs, signal, spread, ports }: Move)
 }
 
 /**
- * True for the only voter of a shard, which a drain leaves alone. No other member can lead, not even a witness, so
- * stepping down would only stop the shard.
+ * True if the replica is the only voter of its shard. A drain skips such a replica. No other member can lead, not even
+ * a witness, so stepping down would only stop the shard.
  */
 function isAlone({ raft: { membership } }: Replica): boolean {
   return membership.voters.size === 1;

@@ -1,7 +1,7 @@
 /**
  * Runs all replicas of one host: starts and stops them, drives them in turns (batched passes over the replicas that
  * have something to do, see turn.ts), and connects them to the log, the transport and the snapshot store. The engine
- * knows these three only through interfaces, and reads time only from its Env.
+ * knows the log, the transport and the snapshot store only through interfaces, and reads time only from its Env.
  */
 
 import { pause, type TimerHandle } from "../../shared/env/env.js";
@@ -68,13 +68,16 @@ export class Engine {
   readonly #locks = new ShardLocks();
   /** Replicas whose data cannot be used. They are reported, so that a master can replace them. */
   readonly #broken = new Map<ShardId, BrokenReplica>();
-  /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
+  /**
+   * Replicas that the host has stopped in order to start them again. If a caller stops such a replica, it is removed
+   * from this map.
+   */
   readonly restarts = new Map<ShardId, Restart>();
   readonly capacity: Capacity;
   readonly slicer: TimeSlicer;
   /**
    * Called for each replica that has started. For replicas that start while the host opens, the call is deferred until
-   * it has opened.
+   * the host has opened.
    */
   onStarted: ((replica: Replica) => void) | undefined;
   readonly #wal: WalQueue;
@@ -270,8 +273,8 @@ export class Engine {
   }
 
   /**
-   * Stops a new replica whose data does not fit, which immediately frees its heap or ends its snapshot transfer. The
-   * masters learn of the fault, and remove the member and its data.
+   * Stops a new replica whose data does not fit. Stopping immediately frees the replica's heap or ends its snapshot
+   * transfer. The masters learn of the fault, and remove the member and its data.
    */
   async #giveUp({ shardId, replicaId, app }: HostedReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
@@ -279,7 +282,7 @@ export class Engine {
     await this.stopReplica(shardId, replicaId).catch(() => {});
   }
 
-  /** Counts since the engine was created, and the number of quiesced replicas. */
+  /** Returns the counters accumulated since the engine was created, and the number of quiesced replicas. */
   stats(): EngineStats {
     let packed = 0;
     for (const replica of this.#replicas.values()) if (replica.packed) packed += 1;
@@ -336,8 +339,8 @@ export class Engine {
   }
 
   /**
-   * Runs `work` while the shard cannot be started, stopped or removed. Rejects with DL_ERR_SYSTEM_BUSY if one of these
-   * is in progress.
+   * Runs `work` while the shard cannot be started, stopped or removed. Rejects with DL_ERR_SYSTEM_BUSY if a start, stop
+   * or removal is in progress.
    */
   async exclusively<T>(shardId: ShardId, work: (ports: ReplicaPorts) => Promise<T>): Promise<T> {
     this.#checkOpen();
@@ -346,8 +349,8 @@ export class Engine {
   }
 
   /**
-   * Deletes the log, state, snapshots and state machine directory of a stopped replica. Its id can never be used again
-   * on this host.
+   * Deletes the log, state, snapshots and state machine directory of a stopped replica. The replica's id can never be
+   * used again on this host.
    */
   async removeData(shardId: ShardId, replicaId: ReplicaId): Promise<void> {
     this.#checkOpen();
@@ -371,7 +374,7 @@ export class Engine {
   }
 
   /**
-   * Runs `work` on the data of a stopped shard, which cannot start in the meantime. Rejects with
+   * Runs `work` on the data of a stopped shard. The shard cannot start while `work` runs. Rejects with
    * DL_ERR_SHARD_NOT_STOPPED if the shard runs.
    */
   async whileStopped<T>(shardId: ShardId, work: (shard: StoppedShard) => Promise<T>): Promise<T> {
@@ -455,7 +458,7 @@ export class Engine {
 
   /**
    * Stops every replica of the host and reports it as faulty. Call this when the data directory is outdated or a copy,
-   * so that nothing in it may take part in a shard.
+   * which means that nothing in it may take part in a shard.
    */
   refuseDirectory(refusal: DirectoryRefusal): void {
     if (this.#refusal !== undefined) return;

@@ -15,7 +15,7 @@ import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer
 export interface HandoverReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
-  /** True while it refuses proposals because of a full disk. */
+  /** True while the replica refuses proposals because of a full disk. */
   readonly lacksRoom: boolean;
   readonly electionTimeoutMs: number;
   readonly raft: Pick<RaftCore, "role" | "commit" | "transferLeadership" | "stepDown">;
@@ -68,9 +68,9 @@ export class Handovers {
 
   /**
    * Starts trying to transfer the replica's leadership; does nothing unless it leads. Without a `cause`, the reason is
-   * that it has no disk space for its writes. In that case only a client call or an append triggers this method, so
-   * idle shards keep their leaders and stay quiesced. That is intended: their elections would use up the last disk
-   * space, which the log reserves for terms and votes.
+   * that the replica has no disk space for its writes. In that case only a client call or an append triggers this
+   * method, so idle shards keep their leaders and stay quiesced. That is intended: elections in the idle shards would
+   * use up the last disk space, which the log reserves for terms and votes.
    */
   begin(replica: HandoverReplica, cause?: HandoverCause): void {
     const { raft, electionTimeoutMs } = replica;

@@ -1,7 +1,7 @@
 /**
  * A fast path that passes heartbeats and their responses to the Raft core immediately, without waiting for a turn, the
  * engine's batched pass over its replicas (turn.ts). In a busy shard, heartbeats and their responses are most of the
- * messages. Handling one rarely needs more than sending one further message. Any other work that results from it is
+ * messages. Handling such a message rarely needs more than sending one further message. Any other resulting work is
  * done in a turn. If the replica is already scheduled for a turn, its heartbeats wait for that turn too, so that no
  * message overtakes an earlier message.
  */
@@ -12,15 +12,15 @@ import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
 import type { StallWatch } from "./stall.js";
 
-/** The parts of the engine that the fast path needs. That path handles heartbeats without waiting for a turn. */
+/** The parts of the engine that are needed to handle heartbeats on the fast path, without waiting for a turn. */
 export interface HeartbeatFastPathPorts {
   readonly hosts: HostWatch;
   readonly stall: StallWatch;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**
-   * Called after the replica has handled a message or an expired deadline on the fast path: its deadline has changed,
-   * and its messages must be flushed.
+   * Called after the replica has handled a message or an expired deadline on the fast path. The replica's deadline has
+   * changed, and its messages must be flushed.
    */
   settled(replica: Replica): void;
 }

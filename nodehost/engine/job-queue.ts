@@ -1,7 +1,7 @@
 /**
  * Runs jobs in order, as many at a time as their costs together stay within a budget. An expensive job waits for budget
- * and blocks the jobs behind it. A job returns its budget when it ends or fails, and also when it takes too long,
- * because it may never end.
+ * and blocks the jobs behind it. A job's share of the budget is released when the job ends or fails. The share is also
+ * released when the job takes too long, because the job may never end.
  */
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";

@@ -59,8 +59,8 @@ export class LeaderSpread {
         this.add(shardActivityOf(replica), host);
       }
     }
-    // A host that leads nothing without having restarted is probably kept free of leaders, because it is slow, drained
-    // or in a distant zone. It counts as an average host, so that it does not attract all the leaders.
+    // A host that has not restarted and still leads no shard is probably kept free of leaders, because it is slow,
+    // drained or in a distant zone. It counts as an average host, so that it does not attract all the leaders.
     const restarted = restarts.restartedSince(nowMs - RESTART_WINDOW_MS);
     for (const counts of Object.values(this.#leaders)) {
       const average = [...counts.values()].reduce((sum, count) => sum + count, 0) / Math.max(1, leading.size);

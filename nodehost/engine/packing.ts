@@ -15,8 +15,8 @@ const POLL_MS = 1_000;
 export class ReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * The engine's count of processed replicas (`steps`) at the last scan, if that scan found all replicas in their
-   * compact form. While the count is unchanged, the host counts as idle, so scans are skipped.
+   * The value of `steps` (how often the engine has processed any replica) at the last scan. Set only if that scan found
+   * all replicas in their compact form. While `steps` is unchanged, the host counts as idle, so scans are skipped.
    */
   #doneAtSteps: number | undefined;
 

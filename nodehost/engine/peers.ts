@@ -1,7 +1,7 @@
 /**
- * Combines the checks that detect lost or copied data directories: whose messages are accepted (PeerDataDirs), whether
- * the replicas of this host may take part in Raft (IdentityCheck), and telling other hosts how far this host's log is
- * durable (DurabilityHeartbeat).
+ * Combines the checks that detect lost or copied data directories. `PeerDataDirs` decides whose messages are accepted.
+ * `IdentityCheck` decides whether the replicas of this host may take part in Raft. `DurabilityHeartbeat` tells other
+ * hosts how far this host's log is durable.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -50,7 +50,7 @@ export class Peers {
 
   /**
    * Starts the identity check of a replica that is already in `replicas` and is about to run. `isFirst` is true if this
-   * host had no data of it.
+   * host had no data for the replica.
    */
   started(replica: Replica, found: RecoveredReplica, isFirst: boolean): void {
     const { shardId, replicaId, raft } = replica;
@@ -151,8 +151,8 @@ export class Peers {
 }
 
 /**
- * False if the message contains a compressed proposal that cannot be expanded. In a log it would stop every replica
- * that applies it.
+ * False if the message contains a compressed proposal that cannot be expanded. Once in a log, such a proposal would
+ * stop every replica that applies it.
  */
 export function canDecompressProposal(message: Message): boolean {
   if (message.type !== MessageType.Propose || !isCompressed(message.body.bytes)) return true;
@@ -168,9 +168,10 @@ export function canDecompressProposal(message: Message): boolean {
 /**
  * Tells the hosts of all other members how far this host's log is durable, once a second while the host writes.
  *
- * Acknowledgements reach only the leader of a shard, so followers would otherwise not learn that about each other. With
- * these messages, the host of every member knows the current incarnation of the other hosts, and roughly what they have
- * acknowledged. So any of them can detect a host that returns with an old copy of its data directory.
+ * Acknowledgements reach only the leader of a shard, so followers would otherwise not learn how far each other's logs
+ * are durable. With these heartbeats, the host of every member knows the current incarnation of the other hosts, and
+ * roughly what they have acknowledged. So any of them can detect a host that returns with an old copy of its data
+ * directory.
  */
 class DurabilityHeartbeat {
   readonly #logDb: LogDb;

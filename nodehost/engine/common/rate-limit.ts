@@ -9,8 +9,8 @@ import type { ClientDelay } from "./client-delay.js";
 
 /**
  * When a snapshot transfer delays clients, it pauses after each chunk. The pause is this many times the amount by which
- * the clients' latency exceeds the tolerated latency (client-delay.ts): an excess of 5 ms causes a pause of 20 ms. That
- * applies to a full-size chunk; the pause after a smaller chunk is proportionally shorter.
+ * the clients' latency exceeds the tolerated latency (client-delay.ts): an excess of 5 ms causes a pause of 20 ms. This
+ * factor applies to a full-size chunk; the pause after a smaller chunk is proportionally shorter.
  */
 const PAUSE_FACTOR = 4;
 /**
@@ -21,8 +21,8 @@ const SLOWDOWN_MAX = 8;
 
 /**
  * Throttles all snapshot streams of one direction together. It enforces a fixed rate. In addition, it pauses between
- * chunks while the host's clients are delayed: the greater their delay, the longer the pause. That protects disk and
- * network; the `TimeSlicer` protects the event loop.
+ * chunks while the host's clients are delayed: the greater their delay, the longer the pause. This throttling protects
+ * disk and network; the `TimeSlicer` protects the event loop.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;
@@ -45,7 +45,10 @@ export class RateLimit {
     this.#bytesPerSecond = bytesPerSecond > 0 ? bytesPerSecond : this.#configured;
   }
 
-  /** Resolves when `bytes` more may pass, in the order of the calls; undefined if they may pass immediately. */
+  /**
+   * Returns a promise that resolves when another `bytes` bytes may pass, or undefined if they may pass immediately.
+   * Callers are served in the order of their calls.
+   */
   take(bytes: number): Promise<void> | undefined {
     const nowMs = this.#env.now();
     const startMs = Math.max(nowMs, this.#freeAtMs);

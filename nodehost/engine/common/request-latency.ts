@@ -1,6 +1,6 @@
 /**
- * Measures the latency of one replica's requests with samples: it follows one proposal and one ReadIndex batch at a
- * time, from when the Raft core gets them to their answer. This costs two comparisons per answer, and nothing while
+ * Measures the latency of one replica's requests by sampling. One proposal and one ReadIndex batch are timed at a time,
+ * from when the Raft core gets them until they are answered. This costs two comparisons per answer, and nothing while
  * there are no requests. The histograms cover the whole host.
  *
  * Requests are answered in order, so the answer to a later request means that the sample was dropped or lost.
@@ -44,10 +44,11 @@ export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMet
 export class LatencyProbe {
   readonly #meters: LatencyMeters;
   readonly #now: Env["now"];
-  /** Sequence numbers of the sampled proposal and (`#read`) of the sampled read; 0 if none is being sampled. */
+  /** Sequence number of the sampled proposal; 0 if no proposal is being sampled. */
   #proposal = 0;
   #proposedMs: TimeMs = 0;
   #committedMs: TimeMs = 0;
+  /** Sequence number of the sampled read; 0 if no read is being sampled. */
   #read = 0;
   #readMs: TimeMs = 0;
 

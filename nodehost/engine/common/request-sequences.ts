@@ -20,7 +20,8 @@ export class RequestSequenceStore {
   }
 
   /**
-   * Call this when the replica's data was removed. The replica never starts again, so its number is not needed anymore.
+   * Call this when the replica's data was removed. The replica never starts again, so its sequence number is not needed
+   * anymore.
    */
   forget(key: ReplicaKey): void {
     this.#next.delete(nameOf(key));

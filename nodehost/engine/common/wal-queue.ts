@@ -23,8 +23,9 @@ export interface AppendOptions {
 }
 
 /**
- * An append accepts no more replicas once its entries reach this size. Each replica bounds its own entries, but the
- * entries of all replicas together could exceed the log's maximum frame size.
+ * Once the entries in an append reach this size, the updates of further replicas are left out of it. Each replica
+ * limits the size of its own entries, but the entries of all replicas together could exceed the log's maximum frame
+ * size.
  */
 export const APPEND_BYTES = 32 * 1024 * 1024;
 
@@ -88,13 +89,13 @@ class Waiting implements ReplicaKey {
   }
 }
 
-/** The updates of one append, by replica, in the order in which replicas came. */
+/** The updates of one append, grouped by replica. The replicas are in the order in which they were added. */
 class Batch {
   readonly list: Waiting[] = [];
   /**
-   * The queue's position (`WalQueue.#position`) up to which all entries are written once this batch is durable. It is
-   * then passed to the log's admission control (`LogAdmissionWindow.leave`). 0 if the batch contains only some of the
-   * waiting updates.
+   * Once this batch is durable, all entries up to this queue position (`WalQueue.#position`) are written. The position
+   * is then passed to the log's admission control (`LogAdmissionWindow.leave`). 0 if the batch contains only some of
+   * the waiting updates.
    */
   position = 0;
   /** The size of the entries. Set by `cut`. */
@@ -207,11 +208,12 @@ export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | u
 
 /** Queues the log updates of all replicas of a host, and writes them together, one append at a time. */
 export class WalQueue {
-  /**
-   * `window` is the admission control for the host's log (log-window.ts). It times entries from the call of `start`
-   * until they are durable. `flushCost` gets the size and duration of each append.
-   */
+  /** Receives the size and duration of each append. */
   readonly flushCost = new FlushCost();
+  /**
+   * The admission control for the host's log (log-window.ts). It times entries from the call of `start` until they are
+   * durable.
+   */
   readonly window = new LogAdmissionWindow("host", this.flushCost);
   readonly #now: () => TimeMs;
   readonly #logDb: Pick<LogDb, "append"> & ReportsLogSpace;
@@ -223,16 +225,15 @@ export class WalQueue {
   #idle: (() => void)[] = [];
   #failure: { readonly error: unknown } | undefined;
   #diskFull = false;
-  /**
-   * The size of the entries added since the last `start`. `#position` counts the calls of `start` that had new entries.
-   */
+  /** The size of the entries added since the last `start`. */
   #addedBytes = 0;
+  /** Counts the calls of `start` that had new entries. */
   #position = 0;
 
   /**
    * `onError` is called once, when an append has failed for any reason other than a full disk. `onSettled` is called
-   * after each append, when its replicas have been notified. Its argument says whether commands wait for capacity in
-   * `window`.
+   * after each append, when its replicas have been notified. The argument of `onSettled` says whether commands are
+   * waiting for capacity in `window`.
    */
   constructor(
     logDb: Pick<LogDb, "append"> & ReportsLogSpace,
@@ -319,8 +320,8 @@ export class WalQueue {
   }
 
   /**
-   * Appends the batch to the log. `isRegular` is false only for the batch from `#writeSmall`, which has no entries, so
-   * its success does not show that the disk has free space.
+   * Appends the batch to the log. `isRegular` is false only for the batch from `#writeSmall`. That batch has no
+   * entries, so its success does not show that the disk has free space.
    */
   #write(batch: Batch, isRegular: boolean): void {
     this.#inFlight = true;
@@ -350,7 +351,7 @@ export class WalQueue {
     else if (small.list.length > 0) this.#write(small, false);
   }
 
-  /** Nothing of the batch was written. Puts it back in front of the updates that have arrived since. */
+  /** Puts a batch back in the queue, ahead of the updates that have arrived since. Nothing of the batch was written. */
   #putBack(batch: Batch): void {
     this.#diskFull = true;
     const since = this.#waiting;

@@ -1,7 +1,7 @@
 /**
- * Reads entries for the Raft core that are no longer in memory. The first call of `slice` returns "pending" and starts
- * a read; when it has finished, the core is notified and calls again. The results of up to `KEPT_READS` reads are kept
- * for this second call.
+ * Reads entries that are no longer in memory, on behalf of the Raft core. The first call of `slice` returns "pending"
+ * and starts a read. When the read has finished, the core is notified and calls `slice` again. The results of up to
+ * `KEPT_READS` reads are kept for this second call.
  */
 
 import { isOpError } from "../../../shared/errors.js";
@@ -15,7 +15,7 @@ const KEPT_READS = 4;
 
 /** The callbacks through which an `AsyncLogReader` reports that a read has finished or failed. */
 export interface LogReadListener {
-  /** Entries that were "pending" can be requested again. */
+  /** Called when entries for which `slice` returned "pending" can be requested again. */
   entriesFetched(): void;
   readFailed(error: unknown): void;
 }

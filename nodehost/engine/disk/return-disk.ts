@@ -1,4 +1,4 @@
-/** Last step of a requested compaction: returns the disk space that the log keeps for reuse to the file system. */
+/** The log keeps disk space for reuse. The last step of a requested compaction returns it to the file system. */
 import { OpError } from "../../../shared/errors.js";
 import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";

@@ -1,6 +1,6 @@
 /**
- * Finds out whether the host of a future member runs. Every host answers an IdentityQuery, also without a replica of
- * the shard. An open connection would prove less, because a frozen host keeps its connections.
+ * Finds out whether the host of a future member is running. Every host answers an IdentityQuery, even if it has no
+ * replica of the shard. An open connection would prove less, because a frozen host keeps its connections.
  */
 
 import { HostMessageType, type IdentityQueryMessage, type IdentityRespMessage } from "../../../shared/raft/message.js";

@@ -1,8 +1,8 @@
 /**
  * Asks the other members whether they knew a starting replica on another data directory (IdentityQuery, see
- * peer-data-dirs.ts). The replica may have voted before, on a directory that is lost, or that is newer than the current
- * one. If that is possible, it must not vote, campaign or acknowledge anything before the others have answered. The
- * answer "known" stops the replica with DL_ERR_DATA_LOST whenever it arrives.
+ * peer-data-dirs.ts). The replica may have voted before, on a directory that is lost or is newer than its current
+ * directory. If such a vote is possible, the replica must not vote, campaign or acknowledge anything before the others
+ * have answered. Whenever the answer "known" arrives, the replica stops with DL_ERR_DATA_LOST.
  */
 
 import { backoffMs } from "../../../shared/backoff.js";
@@ -38,18 +38,18 @@ export interface IdentityCheckedReplica {
 }
 
 /**
- * The kind of a replica's start, which determines the answers that it waits for before it takes part in Raft:
- * - unproven: an initial member starts on a directory that has no data of it. It may have run before and voted, on a
- *   disk that is lost (P49). It waits, also across restarts, until n − q + 1 of the other initial members (n voters,
- *   quorum q) have answered that they never knew it. With three voters, that is both others. Any quorum that the
- *   replica was part of includes one of these members, and that member is then active: it has voted or acknowledged
- *   something. If any answering member is active, all other members must answer too, because the member that counted
- *   the replica's vote or acknowledgement is among them and remembers it. The only member of a shard needs no answers.
- *   No answers are needed either with `assumeNew`, or if the masters create the replica with a request that is fenced
- *   to this data directory.
+ * How a replica starts. This determines which answers the replica waits for before it takes part in Raft:
+ * - unproven: an initial member starts on a directory that has no data for it. The replica may have run before and
+ *   voted, on a disk that is lost (P49 in docs/internals/pitfalls.md). It waits, also across restarts, until n − q + 1
+ *   of the other initial members (n voters, quorum q) have answered that they never knew it. With three voters, that is
+ *   both others. Any quorum that the replica was part of includes one of these members, and that member is then active:
+ *   it has voted or acknowledged something. If any answering member is active, all other members must answer too,
+ *   because the member that counted the replica's vote or acknowledgement is among them and remembers it. The only
+ *   member of a shard needs no answers. A replica also needs no answers if it starts with `assumeNew`, or if the
+ *   masters create it with a request that is fenced to this data directory.
  * - again: the replica restarts from its data on this host. It waits until every member has answered or could not be
- *   reached, for an election timeout at most. If a peer knows that this directory is an old copy, it refuses the
- *   connection in that time, and then the whole directory is refused (Engine.refuseDirectory).
+ *   reached, for an election timeout at most. If a peer knows that this directory is an old copy, the peer refuses the
+ *   connection during that wait, and then the whole directory is refused (Engine.refuseDirectory).
  * - free: the replica takes part immediately. The other members only learn its data directory.
  */
 export type IdentityCheckKind = "unproven" | "again" | "free";
@@ -111,8 +111,8 @@ export class IdentityCheck {
   }
 
   /**
-   * Sends an identity query to a member that may not know this replica yet, so that it records the replica's data
-   * directory.
+   * Sends an identity query to a member that may not know this replica yet, so that the member records the replica's
+   * data directory.
    */
   introduce(replica: IdentityCheckedReplica, replicaId: ReplicaId, target: Target): void {
     if (replicaId === replica.replicaId || !replica.working) return;

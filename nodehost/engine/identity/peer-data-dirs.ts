@@ -18,7 +18,7 @@ import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
-/** Minimum time between two notices that tell the same replica that it is known on another data directory. */
+/** Minimum time between two notices to the same replica. A notice says that it is known on another data directory. */
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
@@ -40,7 +40,8 @@ export interface PeerDataDirsOptions {
 /**
  * The rules for messages from other hosts:
  * - The first message of a replica waits until its directory is durably recorded here.
- * - Messages of a known replica from another directory are dropped, and the sender learns why (P49, P58).
+ * - Messages of a known replica from another directory are dropped, and the sender learns why (P49 and P58 in
+ *   docs/internals/pitfalls.md).
  * - A replica that has only sent an IdentityQuery is recorded, too, so that every member knows its directory, not only
  *   the leader.
  */
@@ -68,7 +69,10 @@ export class PeerDataDirs {
     this.#shardsSeen.add(shardId);
   }
 
-  /** Returns true if the message may be delivered now. Otherwise it was dropped, or is passed to `deliver` later. */
+  /**
+   * Returns true if the message may be delivered now. Otherwise the message was dropped, or is passed to `deliver`
+   * later.
+   */
   admits(from: Hello, message: Message): boolean {
     const { shardId, from: replicaId } = message;
     const { peers } = this.#options.ports;
@@ -83,8 +87,8 @@ export class PeerDataDirs {
   }
 
   /**
-   * Resolves when it is recorded from which data directory the sending replica of a snapshot runs. Rejects with
-   * DL_ERR_DATA_LOST if that replica is known to run on another data directory.
+   * Resolves once the data directory of the replica that sends a snapshot is recorded. Rejects with DL_ERR_DATA_LOST if
+   * that replica is known to run on another data directory.
    */
   async admitStream(from: Hello, { shardId, from: replicaId, lineage }: SnapshotHeader): Promise<void> {
     const { peers } = this.#options.ports;
