@@ -1,12 +1,13 @@
 /**
- * Timers and effects in the log: the changes of tasks in an outcome (outcome.ts), and two kinds of entries.
+ * Encodes timers and effects for the log: the task changes in an outcome (outcome.ts), and two kinds of log entries,
+ * `fire` and `effects`.
  *
  *   changes  varint count, each a u8 kind (task.ts), possibly provenance, text label, varint time (0: cancels
  *            the timer, otherwise its time + 1), text name of the task, bytes of the arguments. From feature level 4
  *            on, kind 8 cancels the effects whose task has this name
- *   fire     varint time. The first timers that are due then become tasks
+ *   fire     varint time. The earliest timers that are due at this time become tasks
  *   effects  varint replica; varint count, claims; varint count, reports; from feature level 4 on possibly a stall
- *   stall    varint milliseconds, varint time until which the lease is extended for it
+ *   stall    varint milliseconds, varint time until which this stall extends the lease of effect attempts
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
  *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
@@ -23,7 +24,7 @@ import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } fro
 /** The stored kind of a change that cancels effects. It is the next free number after those of `TaskKind`. */
 const CANCEL_EFFECTS = 8;
 
-/** A timer that is set or canceled, an effect that is started, or the effects of one name that are canceled. */
+/** A change that sets or cancels a timer, starts an effect, or cancels the effects of one name. */
 export interface TaskChange {
   readonly kind: typeof TaskKind.Timer | typeof TaskKind.Expiry | typeof TaskKind.Effect;
   /** The name of the timer, or the id of the effect. */
@@ -102,7 +103,7 @@ export function readTaskChange(r: ValueReader): TaskChange {
   return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), provenance };
 }
 
-/** Builds the log entry that turns the earliest timers that are due at `timeMs` into tasks. */
+/** Builds a `Fire` log entry. Of the timers that are due at `timeMs`, the entry turns the earliest into tasks. */
 export function fireEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }

@@ -29,8 +29,9 @@ import {
 interface Progress {
   readonly id: number;
   readonly dueMs: number;
-  /** Number of runs that threw, and the text of the last failure. */
+  /** The number of runs that threw. */
   readonly failures: number;
+  /** The text of the last failure. */
   readonly error: string;
 }
 
@@ -47,15 +48,15 @@ export interface TaskResult {
   readonly error: string;
 }
 
-/** A method of an object type, with those of its tasks that threw in their last run. */
+/** A method of an object type, together with its failing tasks: the tasks that threw in their last run. */
 export interface FailingMethod extends Pick<Message, "type" | "name"> {
   readonly all: Set<Task>;
   stopped: number;
 }
 
 /**
- * The due time of a stopped task, which runs again only after an operator's retry or a change of its code. It is the
- * highest time of a Date.
+ * The due time of a stopped task, which runs again only after an operator's retry or a change of the task's code. The
+ * value is the highest time that a Date can hold.
  */
 export const NEVER_MS = 8.64e15;
 /** The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). */
@@ -96,8 +97,8 @@ export class TaskStore {
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
   /**
-   * Maps the id of each task that was running when a process crashed to the id of the first such process
-   * (crash-guard.ts).
+   * The tasks that were running when a process crashed (crash-guard.ts). The key is the task's id. The value is the id
+   * of the first process that crashed while running the task.
    */
   suspects = new Map<number, number>();
   #messageBytes = 0;
@@ -208,8 +209,8 @@ export class TaskStore {
   }
 
   /**
-   * Updates an effect. The effect keeps its task id across attempts, so that a host that crashed while running it can
-   * identify it after the restart.
+   * Updates an effect. The effect keeps its task id across attempts, so that a host can identify the effect after a
+   * restart if the host crashed while running it.
    */
   replace(
     old: EffectTask,
@@ -347,7 +348,10 @@ export function isMessage(task: Task): task is Envelope & Progress {
   return task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply;
 }
 
-/** True for a task that belongs to one incarnation of its object (stored-object.ts), and is deleted when that ends. */
+/**
+ * True for a task that belongs to one incarnation of its object (stored-object.ts), and is deleted when that
+ * incarnation ends.
+ */
 function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: number }>, { asker: unknown }> {
   return task.kind !== TaskKind.Message && task.kind !== TaskKind.Alarm && task.kind !== TaskKind.Ask;
 }

@@ -1,5 +1,5 @@
 /**
- * The eight kinds of tasks, and their bytes. A task is work that an object must do without a caller.
+ * The eight kinds of tasks, and their encoding. A task is work that an object must do without a caller.
  *
  *   extension   u8 kind, possibly provenance, varint incarnation, text label, then the fields of its kind:
  *               ask: text type and text key of the asker, and with provenance its varint version · reply, result:
@@ -8,8 +8,8 @@
  *   completion  u8 kind, text code, bytes of the value
  *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
  *
- * The extension of a plain message or an alarm ends with its provenance. Without provenance it has no extension.
- * The other kinds need feature level 3.
+ * The extension of a plain message or an alarm ends with its provenance. A plain message or an alarm without provenance
+ * has no extension. The other kinds of tasks need feature level 3.
  */
 import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -26,15 +26,13 @@ type Kind = typeof TaskKind;
 
 /** The name of an alarm's task. No command can have this name. */
 export const ALARM = "";
-/**
- * `EXPIRY` is the name of the task that removes an expired object. `EXPIRY_LABEL` is the label of the timer for that
- * task, and `schedule` refuses this label.
- */
+/** The name of the task that removes an expired object. */
 export const EXPIRY = "expireAt";
+/** The label of the timer for the `EXPIRY` task. `schedule` refuses this label. */
 export const EXPIRY_LABEL = "";
 /**
- * The error code that the application receives when an operator drops an effect, or an ask (a message that expects a
- * reply).
+ * The error code that the application receives when an operator drops either an effect or an ask (a message that
+ * expects a reply).
  */
 export const DROPPED = "dropped";
 /** The error code in the result of an effect that a command has canceled. */
@@ -160,7 +158,7 @@ export function isEffectOrResult<Given extends NewTask>(task: Given): task is Ex
   return task.kind === TaskKind.Effect || task.kind === TaskKind.Result;
 }
 
-/** Builds the completion for an effect of which it is not known whether it has happened. */
+/** Builds the completion for an effect that may or may not have happened. */
 export function unknownOutcome(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }

@@ -25,7 +25,7 @@ export const HELD_TIMERS = "held";
 /** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
 export interface Timer extends Message {
   readonly incarnation: number;
-  /** The name that `schedule` has given it. */
+  /** The timer's name, as passed to `schedule`. */
   readonly label: string;
   readonly dueMs: number;
   readonly provenance?: Provenance | undefined;
@@ -35,7 +35,7 @@ export interface Timer extends Message {
 export class TimerRows {
   readonly #rows: Table<string>;
   readonly #writer = new ValueWriter();
-  /** A lower bound for the time of the first timer. If `#isExact` is true, a timer is due exactly then. */
+  /** A lower bound for the time of the first timer. If `#isExact` is true, a timer is due at exactly this time. */
   #earliestMs = 0;
   #isExact = false;
   #heldCount: number;
@@ -75,7 +75,7 @@ export class TimerRows {
     return this.#read(encodeNumber(incarnation) + label);
   }
 
-  /** False only if there is no timer. It does not read the table. */
+  /** True if a timer may exist: the result is false only if there is no timer. This getter does not read the table. */
   get mayHaveAny(): boolean {
     return this.#earliestMs !== Number.POSITIVE_INFINITY || this.hasHeld;
   }
@@ -100,9 +100,7 @@ export class TimerRows {
     if (this.#rows.set(HELD_TIMERS, heldKeyOf(timer), "")) this.#heldCount += 1;
   }
 
-  /**
-   * Lets up to `limit` of an object's suspended timers become due again, earliest first, and returns their due times.
-   */
+  /** Lets up to `limit` of an object's held timers become due again, earliest first, and returns their due times. */
   release(incarnation: number, limit: number): number[] {
     const start = encodeNumber(incarnation);
     return this.#rows.keys(HELD_TIMERS, prefixRange(start, {}), limit).map((key) => {

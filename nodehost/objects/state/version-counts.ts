@@ -18,8 +18,8 @@ const VERSIONS = "versions";
 /** The stored prefix of the rows that hold the progress of a recount. */
 const RECOUNT = "census";
 /**
- * Limits the objects that one log entry of a recount counts. All replicas must apply an entry alike, so these limits
- * must never change.
+ * Limits how many objects are counted for each log entry of a recount. All replicas must apply an entry alike, so these
+ * limits must never change.
  */
 const COUNTED = { objects: 512, bytes: 1024 * 1024 };
 
@@ -65,7 +65,7 @@ export class VersionCounts {
     this.#setUncounted(type, "");
   }
 
-  /** Counts the next page of objects in the recount of this type, whenever they were written. */
+  /** Counts the next page of objects in the recount of this type, regardless of when the objects were written. */
   count(type: string): void {
     const from = this.#uncounted.get(type);
     if (from === undefined) return;

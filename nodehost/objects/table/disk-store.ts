@@ -34,8 +34,8 @@ const SUMMARY = encodeRecordName(0, "", "");
 /** The number of records that are checked before yielding to the event loop. */
 const CHECKED_RECORDS = 2_000;
 /**
- * Free pages that are reserved for deletions, in bytes and as a share of the file. Even a deletion needs them, because
- * a commit copies each page that it changes.
+ * Free pages that are reserved for deletions, in bytes and as a share of the file. Even a deletion needs free pages,
+ * because a commit copies each page that it changes.
  */
 const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 /**
@@ -111,7 +111,7 @@ export class DiskStore {
     return this.#lmdb.rewrite;
   }
 
-  /** True if deletions have left so many free pages that the file takes more changes without growing. */
+  /** True if deletions have left so many free pages that the file can store more changes without growing. */
   get hasFreePages(): boolean {
     const { bytes, usedBytes } = lmdbPageUsage(this.#lmdb.db);
     return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);

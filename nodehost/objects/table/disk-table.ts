@@ -1,7 +1,7 @@
 /**
- * A table in LMDB, with an in-memory "slot" for each key that was used recently. A slot is either clean, and then in
- * the cache, or changed. A value is encoded only when it is committed, so an object that changes often costs no more
- * than in an in-memory table.
+ * A table in LMDB, with an in-memory "slot" for each key that was used recently. A slot is either clean or changed.
+ * Clean slots are in the cache. A value is encoded only when it is committed, so an object that changes often costs no
+ * more than in an in-memory table.
  *
  * Invariant: a changed slot stays in memory until a transaction with its current value is durable. So it does not
  * matter whether a read of LMDB sees a transaction in flight.
@@ -53,8 +53,9 @@ class Slot<Value> extends CachedSlot {
   readonly key: string;
   /** Undefined if the key does not exist. */
   value: Value | undefined;
-  /** This key's contribution to the table's hash sum, and the value from which that hash was calculated. */
+  /** This key's contribution to the table's hash sum. */
   hash = 0;
+  /** The value from which `hash` was calculated. */
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
@@ -98,7 +99,7 @@ export interface DiskTableBacking {
   readonly cache: SlotCache;
 }
 
-/** A table in LMDB. It keeps recently used keys, and changes that are not durable yet, in memory. */
+/** A table in LMDB. In memory, it keeps the recently used keys and the changes that are not durable yet. */
 export class DiskTable<Value> implements Table<Value> {
   readonly #place: DiskTableBacking;
   readonly #kind: ValueCodec<Value>;

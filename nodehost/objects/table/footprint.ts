@@ -1,4 +1,4 @@
-/** The memory that values take in their stored form, and its totals for a table. */
+/** Describes the memory that a value takes in its stored form, and adds up that memory for a table. */
 import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 
 /**

@@ -1,7 +1,7 @@
 /**
- * Estimates the memory of a decoded value. The size of its encoding says little: `[1, 2]` has 6 bytes there, and 184 in
- * the heap. The numbers are those of V8 with pointers of 8 bytes, and disk-table.integration.test.ts compares them with
- * the heap.
+ * Estimates the memory of a decoded value. The encoded size is a poor guide: `[1, 2]` takes 6 bytes when encoded, and
+ * 184 in the heap. The numbers in this file are for V8 with 8-byte pointers, and disk-table.integration.test.ts
+ * compares them with the heap.
  */
 import { isBytes } from "../../../shared/kinds.js";
 import {
@@ -37,7 +37,7 @@ const HASH_ENTRY = 24;
 const HIDDEN_CLASS = 120;
 /**
  * V8 stores integer keys densely, as in an array, if the first key is below `DENSE_FIRST` and the last is below
- * `DENSE_LAST`, however few there are.
+ * `DENSE_LAST`. This holds even if there are very few keys.
  */
 const DENSE_FIRST = 1_024;
 const DENSE_LAST = 5_000;
@@ -45,14 +45,16 @@ const COLLECTION = 72;
 const MAP_ENTRY = 28;
 const SET_ENTRY = 20;
 const BYTES = 200;
-/** A longer Uint8Array keeps its bytes outside of the heap. */
+/** A Uint8Array that is longer than this keeps its bytes outside of the heap. */
 const INNER_BYTES_MAX = 64;
 const DATE = 112;
 const KNOWN_NAMES_MAX = 4_096;
 const KNOWN_NAME_CHARS_MAX = 64;
 const TWO_BYTES = /[\u0100-\uffff]/;
 
-/** The running totals of one measurement. The heap bytes are not among them: the measuring functions return those. */
+/**
+ * The running totals of one measurement. The heap bytes are not included, because the measuring functions return them.
+ */
 interface Tally {
   readonly names: Set<string>;
   gapBytes: number;

@@ -1,7 +1,7 @@
 /**
  * Lets a scan skip deleted keys. Keys cannot be removed from a sorted source immediately, so a reader hides them. A
- * scan remembers each run of hidden keys as a gap, and later scans continue after it. Without that, repeatedly taking
- * and deleting the first key would take quadratic time.
+ * scan remembers each run of hidden keys as a gap, and later scans continue after the gap. Without gaps, repeatedly
+ * taking and deleting the first key would take quadratic time.
  *
  * Invariants: gaps do not overlap. The owner calls `reveal` or `clear` when a key in a gap must be found in the source.
  */

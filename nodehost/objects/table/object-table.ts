@@ -24,8 +24,8 @@ const STEP_BYTES = 64 * 1024;
 /** The heap of a `Slot` itself. */
 const SLOT_BYTES = 150;
 /**
- * A value whose encoding has at most this size is always stored encoded, without measuring its decoded form, which
- * cannot be much smaller.
+ * A value whose encoding has at most this size is always stored encoded, without measuring its decoded form. The
+ * decoded form cannot be much smaller than such an encoding.
  */
 const SMALL_BYTES = 256;
 /**
@@ -126,18 +126,17 @@ class Slot<Value> extends CachedSlot {
   hasChanged = false;
   value: Value;
   /**
-   * The value's encoding, or undefined if no encoding of the current value is stored. "" if the encoding is in the
-   * pages.
+   * The value's encoding. It is an empty string if the encoding is in the pages, and undefined if no encoding of the
+   * current value is stored.
    */
   body: string | undefined = undefined;
   /**
    * What the value contributes to the table's footprint: the length of its encoding, or the size of its decoded tree.
    */
   stored: number | Footprint = 0;
-  /**
-   * The value's `sizeOf` when it was last measured, and by how much that size may change before it is measured again.
-   */
+  /** The value's `sizeOf` when the value was last measured. */
   measuredSize = 0;
+  /** How far the size may move from `measuredSize` before the value is measured again. */
   allowance = 0;
 
   constructor(prefix: Prefix<Value>, key: string, value: Value, isPaged: boolean) {
@@ -300,8 +299,8 @@ export class ObjectTable<Value> implements Table<Value> {
   delete(prefix: string, key: string): boolean {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || !this.#remove(found, key)) return false;
-    // Drop the empty prefix. A replica restored from a snapshot would not have it, and that replica and this one must
-    // keep their prefixes in the same order.
+    // Drop the empty prefix. A replica restored from a snapshot would not have the prefix, and both replicas must keep
+    // their prefixes in the same order.
     if (found.count === 0) this.#prefixes.delete(prefix);
     return true;
   }

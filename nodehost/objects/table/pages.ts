@@ -1,7 +1,7 @@
 /**
  * Small values by key, packed into sorted strings with one character per byte. A Map would hold two strings for each
- * value, which every garbage collection visits and every load has to hash. A page has several values, and is an ordinary
- * part of the heap. A change replaces its page.
+ * value, so every garbage collection would visit them and every load would have to hash them. A page has several
+ * values, and is an ordinary part of the heap. Changing a value replaces the value's page.
  *
  *   page   entries in the order of their names, at least one
  *   entry  name, 0, u16 length of the value, value
@@ -144,8 +144,8 @@ export class Pages {
 
   /**
    * Returns the page that contains the name, or the page into which the name would be inserted; an empty string if
-   * there are no pages. A page that begins with the name continues with a 0, so it still sorts before the name followed
-   * by a 1.
+   * there are no pages. The search key is the name plus the character 1. If a page begins with the name, its next
+   * character is 0, so that page still sorts before the search key.
    */
   #pageOf(name: string): string {
     this.#endAppending();
@@ -186,8 +186,8 @@ function isPrintable(text: string): boolean {
 }
 
 /**
- * Escapes a code unit as three characters. The first of them sorts before or after printable ASCII, as the code unit
- * does.
+ * Escapes a code unit as three characters. The first character sorts on the same side of the printable ASCII range as
+ * the code unit does.
  */
 function escapeUnit(character: string): string {
   const unit = character.charCodeAt(0);

@@ -37,7 +37,10 @@ export interface Table<Value> {
   keys(prefix: string, range: KeyRange, limit: number): string[];
   /** The number of keys under each prefix that has any. */
   counts(): Map<string, number>;
-  /** Resolves when `get` of this key will not wait for the disk. Undefined if the key is probably in memory already. */
+  /**
+   * Returns a promise that resolves once `get` can read this key without waiting for the disk. Returns undefined if the
+   * key is probably in memory already.
+   */
   prefetch(prefix: string, key: string): Promise<void> | undefined;
   /** Returns a point-in-time view of the table, which later changes do not affect. */
   view(): TableView;
