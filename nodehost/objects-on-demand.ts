@@ -36,16 +36,17 @@ export async function connect(hosts: string | readonly string[], options: Connec
 }
 
 /**
- * Enables the host to run the commands and queries of objects whose shards have a replica on it, including calls that
- * arrive over gRPC. Call it once per host.
+ * Enables the host to run commands and queries, including calls that arrive over gRPC, for the objects of every shard
+ * that has a replica on this host. Call it once per host.
  */
 export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
   return codeOf(host).objectCalls(host, options);
 }
 
 /**
- * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
- * before the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
+ * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close the
+ * returned server before you close the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or
+ * DL_ERR_INVALID_CONFIG.
  */
 export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
   return await codeOf(host).serveObjects(host, options);

@@ -1,6 +1,6 @@
 /**
- * `import { defineObject } from "drumline/objects"`: replicated objects. Clients import this, too, so nothing here may
- * load the parts of a host.
+ * `import { defineObject } from "drumline/objects"`: replicated objects. Clients also import this module, so nothing
+ * here may load the parts of a host.
  */
 
 export type { ConnectOptions, FeedClient, ObjectClient } from "../shared/client/objects/index.js";

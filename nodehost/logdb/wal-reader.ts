@@ -16,7 +16,10 @@ import type { WalRange, WalReplica } from "./wal-replica.js";
 const GAP_BYTES_MAX = 32 * 1024;
 const SPAN_BYTES_MAX = 1024 * 1024;
 
-/** A block was moved or compacted during the read, so the bytes there may belong to something else. */
+/**
+ * A block was moved or compacted during the read, so the bytes at the block's old position may belong to something
+ * else.
+ */
 export class MovedError extends Error {}
 
 interface Wanted {
@@ -91,9 +94,9 @@ class SpanBuffer {
 }
 
 /**
- * Reads neighbouring blocks with one read, and copies the blocks out of the read buffer. Views would keep the gaps
- * between the blocks in memory. These gaps can be a hundred times larger than the blocks, and no memory budget counts
- * them.
+ * Reads neighbouring blocks with one read, and copies the blocks out of the read buffer. Views of that buffer would
+ * keep the gaps between the blocks in memory. These gaps can be a hundred times larger than the blocks, and no memory
+ * budget counts them.
  */
 async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: SpanBuffer): Promise<Uint8Array[]> {
   const head = span[0] as WalRange;
@@ -137,7 +140,7 @@ function check(bytes: Uint8Array, stored: Stored, crc32: Crc32): EntryBlock {
     return block.clip(clip.first, clip.last);
   } catch (error) {
     if (!(error instanceof MalformedError)) throw error;
-    // The file may have been reused meanwhile.
+    // The segment file may have been reused during the read.
     if (!replica.log.holds(range)) throw new MovedError();
     const where = `${range.segment.fileName} at offset ${range.offset}, entries [${clip.first}, ${clip.last}]`;
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${nameOf(replica)}: ${where}: ${error.message}`);

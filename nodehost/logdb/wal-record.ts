@@ -1,6 +1,6 @@
 /**
- * Encoding of the records in frames: the changes of one replica (data frames), or its whole state without entries
- * (checkpoint frames). docs/internals/storage.md has the tables.
+ * Encodes the records in frames. In a data frame, a record holds the changes of one replica. In a checkpoint frame, it
+ * holds the replica's whole state without entries. docs/internals/storage.md has the tables.
  */
 
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
@@ -39,7 +39,7 @@ export interface EncodedUpdate {
   readonly update: LogUpdate;
   readonly bootstrap: Uint8Array;
   readonly snapshot: Uint8Array;
-  /** Term at `compactTo`, so that replay does not need that entry, which may be gone. */
+  /** The term of the entry at `compactTo`. It is stored so that replay does not need the entry, which may be gone. */
   readonly compactTerm: Term;
   readonly bytes: number;
 }
@@ -114,7 +114,10 @@ export function relocatedBytes(blocks: readonly RecordBlock[]): number {
   return bytes;
 }
 
-/** Writes the record of blocks that are already in the log and move into this frame. Its size is `relocatedBytes`. */
+/**
+ * Writes a record that moves blocks into this frame. The blocks are already in the log. `relocatedBytes` returns the
+ * record's size.
+ */
 export function writeRelocated<B extends RecordBlock>(
   frame: FrameBuilder,
   blocks: readonly B[],
@@ -131,7 +134,7 @@ function writeBlob(frame: FrameBuilder, bytes: Uint8Array): void {
   frame.raw(bytes);
 }
 
-/** A block's entries and its position in a record. */
+/** The range of a block's entries, and the block's position in a record. */
 export interface StoredBlock {
   readonly first: Index;
   readonly last: Index;

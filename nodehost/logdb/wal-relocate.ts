@@ -1,6 +1,6 @@
 /**
  * Moves live blocks (those whose entries are still in a replica's log) out of the oldest segment, so that its file can
- * be reused. This starts when there are too many segments. By then the engine has asked the replicas with entries in
+ * be reused. Moving starts when there are too many segments. By then the engine has asked the replicas with entries in
  * that segment to take snapshots, so the remaining blocks belong to busy, stopped or idle replicas. The blocks are
  * appended to the log itself. A second store for them would need its own ordering and recovery. Appending is also
  * cheap: an idle block is written again only once each time the log cycles through its segments.
@@ -9,9 +9,9 @@
  * contain enough dropped entries, and the bytes moved are limited by the bytes written. A segment may also be moved
  * once just to pack its blocks more densely.
  *
- * Invariants: a block is moved unchanged, with the range of live entries that it has when its record is written. Its
- * old position stays valid until the new position is durable. One record is in flight at a time. A block with a wrong
- * checksum stays where it is, and reads report it.
+ * Invariants: a block is moved unchanged, together with its range of live entries at the time when its record is
+ * written. The block's old position stays valid until the new position is durable. One record is in flight at a time. A
+ * block with a wrong checksum stays where it is, and reads report it.
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -30,7 +30,7 @@ import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /**
  * Blocks are moved once the log has more than `above` segments (see `RelocatorPorts`). Moves are not rate-limited if
- * the log exceeds that threshold by more than this many segments, and they free enough space (`HURRY_GAIN_PART`).
+ * the log exceeds that threshold by more than this many segments and the moves free enough space (`HURRY_GAIN_PART`).
  */
 const HURRY_SEGMENTS = 2;
 /**
@@ -39,8 +39,8 @@ const HURRY_SEGMENTS = 2;
  */
 const PROGRESS_PART = 1 / 16;
 /**
- * If the log is far too long, the blocks of the oldest segment are moved without delay once at most this fraction of
- * the segment is live (still needed).
+ * If the log is far too long (`HURRY_SEGMENTS`) and at most this fraction of the oldest segment is live (still needed),
+ * that segment's blocks are moved without delay.
  */
 const REST_PART = 1 / 8;
 /** Blocks are moved only if that frees at least this fraction of their segments. */
@@ -61,8 +61,8 @@ export interface RelocatorPorts {
   /** The segment for appends. Its blocks are never moved. */
   current(): Segment | undefined;
   /**
-   * Queues an append. `make` builds it when it reaches the head of the queue, and returns undefined if there is nothing
-   * left to write. Rejects with DL_ERR_DISK_FULL if the disk is full.
+   * Queues an append. When its turn comes, `make` is called to build the append. `make` returns undefined if there is
+   * nothing left to write. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
   append(make: () => Append | undefined): Promise<unknown>;
   /** Reports any error except a full disk. */
@@ -90,11 +90,9 @@ export class Relocator {
   #running: Promise<void> | undefined;
   #stopped = false;
   #wake: () => void = () => undefined;
-  /**
-   * `#damagedRanges` has the damaged blocks, which cannot be moved. `#pinned` has the segments in which only such
-   * blocks are left. Neither is tried again.
-   */
+  /** The damaged blocks, which cannot be moved. They are not tried again. */
   readonly #damagedRanges = new WeakSet<WalRange>();
+  /** The segments in which only damaged blocks are left. These segments are not tried again. */
   readonly #pinned = new WeakSet<Segment>();
   #bytesMoved = 0;
   #later: TimerHandle | undefined;
@@ -112,7 +110,7 @@ export class Relocator {
     return this.#bytesMoved;
   }
 
-  /** Call it after each append. Starts moving if necessary. */
+  /** Starts moving blocks if necessary. Call it after each append. */
   check(): void {
     if (this.#running !== undefined || this.#next() === undefined) return;
     this.#running = this.#run().then(

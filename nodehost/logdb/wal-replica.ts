@@ -2,7 +2,7 @@
  * The state that the log keeps in memory for each replica: its term, vote and indexes, small encoded records, and the
  * positions of its blocks. Records are decoded only on request, because a host may have tens of thousands of replicas.
  *
- * Invariant: it changes only after the frame with the change is durable.
+ * Invariant: this state changes only after the frame with the change is durable.
  */
 import type { FileHandle } from "../../shared/files/port.js";
 import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
@@ -21,19 +21,17 @@ export interface Segment extends SegmentIdentity {
   /** undefined if the file is missing, which recovery reports. */
   readonly handle: FileHandle | undefined;
   /**
-   * Number of ranges (stored blocks) in the segment that have live entries, which are those still in a replica's log.
-   * The segment may be released when this is 0 and all older segments are released.
+   * Number of the segment's ranges (stored blocks) that have live entries. An entry is live while it is in a replica's
+   * log. The segment may be released when this number is 0 and all older segments are released.
    */
   liveRanges: number;
   /** Total size of the blocks with live entries. */
   liveBytes: number;
-  /**
-   * `placedBytes` is the total size of all blocks ever stored in the segment. `movedBytes` is the part of it that was
-   * moved there from older segments.
-   */
+  /** Total size of all blocks ever stored in the segment. */
   placedBytes: number;
+  /** The part of `placedBytes` that was moved into this segment from older segments. */
   movedBytes: number;
-  /** True if part of the segment could not be read. It then gets no more frames, and is not reused. */
+  /** True if part of the segment could not be read. The segment then gets no more frames, and is not reused. */
   damaged: boolean;
 }
 
@@ -99,7 +97,7 @@ export class WalReplica implements ReplicaKey {
     return this.bootstrapBytes.length === 0 ? NO_BOOTSTRAP : decodeBootstrap(this.bootstrapBytes);
   }
 
-  /** The current state. The bootstrap record is decoded only when it is read. */
+  /** Returns the replica's current state. Its bootstrap record is decoded only when the caller reads `bootstrap`. */
   recovered(): RecoveredReplica {
     const { shardId, replicaId, hardState, snapshot, damage, fence } = this;
     const { first, last, precedingTerm } = this.log;

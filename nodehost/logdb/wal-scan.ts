@@ -2,10 +2,10 @@
  * Finds the frames of the WAL in order, distinguishes a torn write at the end from lost data, and passes the frames to
  * `WalReplay`.
  *
- * Only one write is in flight at a time. So after the last good frame at most the next one, with sequence N, can be
- * torn. Any trace of a later sequence proves that frame N was durable: then it is lost, not torn. A listed segment that
- * is missing or short always means lost data. A frame is good if its header, one of its tables of contents and its body
- * have valid checksums; a damaged trailer alone does not matter.
+ * Only one write is in flight at a time. So only the frame that follows the last good frame can be torn. Call its
+ * sequence N. Any trace of a sequence above N proves that frame N was durable. Frame N is then lost, not torn. A listed
+ * segment that is missing or short always means lost data. A frame is good if its header, one of its tables of contents
+ * and its body have valid checksums; a damaged trailer alone does not matter.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import {
@@ -31,8 +31,8 @@ export interface ScanResult {
   /** The last good frame. Recovery must rewrite it in place, to make sure that it is durable. */
   readonly lastFrame: LastFrame | undefined;
   /**
-   * Positions of the headers of a torn frame, which is a write that a crash has interrupted. They must be overwritten
-   * with zeros, or a later scan could mistake them for another frame.
+   * Positions of the headers of a torn frame, which is a write that a crash has interrupted. The headers must be
+   * overwritten with zeros, or a later scan could mistake them for another frame.
    */
   readonly remains: readonly { readonly segment: Segment; readonly at: number }[];
   /** True if durable data is lost. */
@@ -53,7 +53,7 @@ export interface LastFrame {
  */
 interface Gap {
   readonly where: string;
-  /** Damaged frames in it that still have a readable header, by sequence. */
+  /** The gap's damaged frames whose header is still readable, by sequence. */
   readonly named: Map<number, { readonly kind: FrameKind; readonly toc: readonly TocEntry[] | undefined }>;
   /**
    * True if the gap is certainly lost data and not a torn write: a segment is missing or short, or the log ends below a
@@ -80,7 +80,7 @@ export class WalScanner {
     this.#crc32 = crc32;
   }
 
-  /** Call it instead of `segment` if the file is missing. */
+  /** Call it instead of the method `segment` if the segment's file is missing. */
   missing(segment: Segment): void {
     segment.damaged = true;
     this.#openGap(`missing segment ${segment.fileName}`).certain = true;
@@ -165,8 +165,8 @@ export class WalScanner {
   }
 
   /**
-   * Call it when a good frame with this sequence is found. Frames are written one at a time, so every frame between it
-   * and the previous good frame was durable once, and is reported as lost.
+   * Call it when a good frame with this sequence is found. Frames are written one at a time, so every frame between
+   * this frame and the previous good frame was durable once, and is reported as lost.
    */
   #closeGap(sequence: number, where: string): void {
     const gap = this.#gap ?? (sequence === this.#last + 1 ? undefined : this.#openGap(`frames before ${where}`));

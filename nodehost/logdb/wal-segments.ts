@@ -18,9 +18,9 @@ import type { Segment } from "./wal-replica.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
- * Size of each write that fills a segment with zeros. It is small on purpose. The kernel caches a file in units as
- * large as the writes that created it, and accounts a later write to part of a unit as a write of the whole unit. With
- * large units, the I/O statistics would overstate what the log writes.
+ * Size of each write that fills a segment with zeros. It is small on purpose. The kernel caches a file in units that
+ * are as large as the writes that created the file. If a later write changes part of a unit, the kernel counts it as a
+ * write of the whole unit. With large units, the I/O statistics would overstate what the log writes.
  */
 const ZERO_PIECE_BYTES = 32 * 1024;
 /**
@@ -38,9 +38,8 @@ const ZERO_SPEED_FACTOR = 2;
 /** Key of the checkpoint store's row that holds the `SegmentList`. */
 export const SEGMENTS_ROW = "segments";
 /**
- * Maximum number of spare files that are kept for reuse. It equals the most segments that a busy log frees at once when
- * its replicas are compacted. With fewer spares, some files would be removed, and soon be created and zero-filled
- * again.
+ * Maximum number of spare files that are kept for reuse. When its replicas are compacted, a busy log frees up to this
+ * many segments at once. With fewer spares, some files would be removed, and soon be created and zero-filled again.
  */
 const SPARES_MAX = LIMITS.logSegmentsMax;
 /** Length of the shortest segment that is created when the disk has no space for a longer one. */
@@ -183,7 +182,8 @@ export class SegmentSet {
   }
 
   /**
-   * Commits rows of the checkpoint store other than the segment list. It runs in order with the changes of that list.
+   * Commits rows other than the segment list to the checkpoint store. The commit runs in order with the changes to the
+   * segment list.
    */
   commit(rows: readonly CheckpointChange[]): Promise<void> {
     return this.#inOrder(() => this.#commit("a checkpoint commit", rows));
@@ -279,9 +279,9 @@ export class SegmentSet {
   }
 
   /**
-   * Renames a spare file for use as a new segment. After a crash before the segment list is updated, the list still has
-   * the old name, whose file is gone, and lacks the new name. Recovery drops both the stale list item and the unlisted
-   * file.
+   * Renames a spare file for use as a new segment. A crash may happen before the segment list is updated. The list then
+   * lacks the new name and still has the old name, whose file is gone. Recovery drops both the stale list item and the
+   * unlisted file.
    */
   async #reuse(spare: SegmentRecord, record: SegmentRecord): Promise<SegmentRecord> {
     const { files, walDir, watch } = this.#options;

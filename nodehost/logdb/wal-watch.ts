@@ -2,10 +2,11 @@
  * Detects operations that do not settle within their deadline (LIMITS.walWriteDeadlineMs). One timer serves all
  * operations, so an append needs no timer of its own.
  *
- * Time during which this process was suspended or got no CPU does not count, because its writes could not proceed
- * either. Otherwise a paused process would fail a healthy write when it resumes, because Node runs overdue timers
- * before it handles the completed write. So the clock is read at a fixed interval, several times per deadline. A longer
- * gap between two readings counts as only one interval. Also, completed writes are handled before the check.
+ * Time during which this process was suspended or got no CPU does not count towards the deadline, because the process's
+ * writes could not proceed either. Otherwise a paused process would fail a healthy write when it resumes, because Node
+ * runs overdue timers before it handles the completed write. So the clock is read at a fixed interval, several times
+ * per deadline. A longer gap between two readings counts as only one interval. In addition, completed writes are
+ * handled before the deadline is checked.
  */
 import type { Env } from "../../shared/env/env.js";
 

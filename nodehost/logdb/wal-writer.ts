@@ -15,11 +15,14 @@ import type { SegmentSet } from "./wal-segments.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
- * Space at the end of each segment that appends with new entries may not use. It is reserved for the other appends,
- * such as compactions and relocations of existing entries, so that they still fit and can free space.
+ * Reserved space at the end of each segment. An append that has new entries may not use it. The reserve lets other
+ * appends, such as compactions and relocations of existing entries, still fit and free space.
  */
 const RESERVE_BYTES_MAX = 256 * 1024;
-/** Space that all appends leave free in a segment, so that a final seal (an empty frame; see `seal`) always fits. */
+/**
+ * Every append leaves this much space free in its segment, so that a final seal (an empty frame; see `seal`) always
+ * fits.
+ */
 const SEAL_BYTES = frameLayout(0, 0).totalBytes;
 const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
 /**
@@ -29,8 +32,8 @@ const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
 const PIECE_BYTES_MIN = 2 * 1024 * 1024;
 const PREPARE_RETRY_MS = 1000;
 /**
- * Fraction of the current segment that is reserved for terms, votes and entries in flight while the disk has no space
- * for the next segment.
+ * While the disk has no space for the next segment, this fraction of the current segment is reserved for terms, votes
+ * and entries in flight.
  */
 const KEPT_PART = 1 / 4;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
@@ -208,9 +211,9 @@ export class WalWriter {
     if (this.#stopped) return;
     if (this.#spare !== undefined || this.#offset <= (this.#segment?.length ?? 0) / 2) return;
     if (this.#env.now() < this.#prepareAfterMs) return;
-    // `prepare` zero-fills the new segment at a pace that depends on the space left in the current one. Report 0 free
-    // bytes while an append waits for the new segment, or after the disk had no space for it, when proposals may be
-    // waiting for it. The new segment is then zero-filled at full speed.
+    // `prepare` zero-fills the new segment at a pace that depends on the space left in the current one. Reporting 0
+    // free bytes selects full speed. Do so while an append waits for the new segment. Also do so after the disk had no
+    // space for the new segment, because proposals may then be waiting for it.
     const spaceLeft = (): number => (this.#noNext || this.#rotating ? 0 : (this.#segment?.length ?? 0) - this.#offset);
     this.#spare = this.#segments.prepare(0, spaceLeft).then(
       (segment) => {
@@ -227,9 +230,9 @@ export class WalWriter {
   }
 
   /**
-   * Schedules a retry after a full disk. It needs a timer: while the disk is full, entries are refused before they
-   * reach the log, so no append would trigger the retry. The timer may fire slightly before `#prepareAfterMs`, so it
-   * resets that time. Otherwise `prepareAhead` would skip the retry.
+   * Schedules a retry after a full disk. The retry needs a timer: while the disk is full, entries are refused before
+   * they reach the log, so no append would trigger the retry. The timer may fire slightly before `#prepareAfterMs`, so
+   * its callback resets that field. Otherwise `prepareAhead` would skip the retry.
    */
   #tryLater(): void {
     this.#noNext = true;
@@ -255,7 +258,7 @@ export class WalWriter {
     }
   }
 
-  /** Writes the built frame after the previous one. */
+  /** Writes the frame that was built in `#frame` to the segment, after the previous frame. */
   async #put(kind: FrameKind): Promise<void> {
     const segment = this.#segment as Segment;
     const sequence = this.#sequence + 1;

@@ -66,9 +66,9 @@ export async function indexOfPayload(payload: Chunks): Promise<number> {
  * Rewrites a shard's snapshot for a restored keyspace, in which the shard starts paused. `shardIds` maps each original
  * shard to its restored counterpart. Throws MalformedError if the payload is not a snapshot of objects.
  *
- * A restored sender sends again every message that was delivered but is still in its outbox. The receiver detects such
- * duplicates by the last message number that it keeps for each sending shard. So these numbers are moved to the
- * senders' new shard ids.
+ * A message may have been delivered and still be in its sender's outbox. The restored sender sends every such message
+ * again. To detect these duplicates, the receiver keeps the last message number of each sending shard. So these numbers
+ * are moved to the senders' new shard ids.
  */
 export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
   let start: Buffer | undefined = Buffer.alloc(0);
@@ -113,11 +113,9 @@ export interface SnapshotInventory {
   readonly messages: number;
   /** Effects that have not finished. */
   readonly effects: number;
-  /**
-   * `dueTimers` are the timers that are due or have failed. `hasTimers` is true if the shard also has timers that have
-   * not fired.
-   */
+  /** The timers that are due or have failed. */
   readonly dueTimers: readonly Timer[];
+  /** True if the shard has timers that have not fired, apart from those in `dueTimers`. */
   readonly hasTimers: boolean;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
@@ -170,9 +168,10 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
 }
 
 /**
- * Yields the records in batches, with each object's rows just before it. A snapshot stores alarms and rows after the
- * objects, so `readSnapshotInventory` must run first, and the rows need a separate pass. Rows beyond 64 MiB are spooled
- * to a temporary file, which is in `spareDirectory` if the temporary directory cannot be written.
+ * Yields the records of a snapshot's objects in batches. Each object's rows come just before the object. A snapshot
+ * stores alarms and rows after the objects, so `readSnapshotInventory` must run first, and the rows need a separate
+ * pass. Rows beyond 64 MiB are spooled to a temporary file, which is in `spareDirectory` if the temporary directory
+ * cannot be written.
  */
 export function readStoredObjects(
   payload: () => Chunks,
@@ -211,8 +210,8 @@ export async function* readObjectsWithSpool(
 }
 
 /**
- * Yields the export records of one object. As in the export of a running shard, its main record includes the
- * collections that fit into one page together. The rows of the other collections get records of their own.
+ * Yields the export records of one object. As in the export of a running shard, the object's main record includes the
+ * collections that together fit into one page. The rows of the other collections get records of their own.
  */
 function* recordsOf(
   stored: StoredObject,

@@ -1,6 +1,6 @@
 /**
  * Decides which objects and rows (state/shard-data.ts) of a split's parent go to a child, and recomputes the child's
- * totals. It relies on a snapshot having all objects before the first row.
+ * totals. This relies on the order within a snapshot: all objects come before the first row.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
@@ -42,8 +42,9 @@ export class ChildRowFilter {
   readonly #indexSets = new Map<string, IndexSet>();
   /** The number of the child's objects whose index value could not be calculated, by the index's key prefix. */
   readonly #leftOut = new Map<string, number>();
-  /** The type and prefix of the previous frame. Most frames repeat them, which saves decoding a string. */
+  /** The tally for the previous frame's type. Most frames repeat the type, which saves decoding a string. */
   #last: Tally | undefined;
+  /** The previous frame's prefix. Most frames repeat the prefix, which saves decoding a string. */
   #prefix = "";
 
   constructor(has: (slot: number) => boolean) {
@@ -75,7 +76,7 @@ export class ChildRowFilter {
     return false;
   }
 
-  /** True if the child gets this row. False also for the rows that `totals` rewrites. */
+  /** True if the child gets this row. Returns false for the rows that `totals` rewrites. */
   keepsRow(r: ValueReader): boolean {
     if (!r.skips(this.#prefix)) this.#prefix = r.text();
     const prefix = this.#prefix;
@@ -91,8 +92,8 @@ export class ChildRowFilter {
       case HELD_OBJECTS:
       case IMPORTS:
         return this.#has(slotOf(objectKeyOfRowKey(key)));
-      // Rows that an import has uploaded ahead do not name their object, so both children get them. The child without
-      // the object later discards them as abandoned.
+      // An import uploads some rows in advance. These rows do not name their object, so both children get them. The
+      // child that does not get the object later discards them as abandoned.
       case "staged":
       case "garbage":
       case "counters":
