@@ -1,4 +1,7 @@
-/** The functions of a definition that run on an object, their arguments, and the result of a run. */
+/**
+ * Describes methods, their arguments, and the result of a run. A method is a function that belongs to an object
+ * definition and runs on an object.
+ */
 import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
 import type { EffectCallMessage } from "../../../shared/objects/message.js";
@@ -15,8 +18,8 @@ import type { Task } from "../state/task-store.js";
 import type { RowDraft } from "./row-draft.js";
 
 /**
- * A function of an object definition that runs on an object: a command, a query, the alarm, or the handler of an
- * effect's result.
+ * A function that belongs to an object definition and runs on an object: a command, a query, the alarm, or the handler
+ * of an effect's result.
  */
 export interface Method {
   readonly definition: ObjectDefinition;
@@ -24,15 +27,13 @@ export interface Method {
   readonly name: string;
   /** "type.method", for log and error messages. */
   readonly what: string;
-  /**
-   * Descriptions of the method's answer and resulting state, for error messages. Built once, because every run needs
-   * them.
-   */
+  /** Describes the method's answer, for error messages. Built once, because every run needs it. */
   readonly ofAnswer: string;
+  /** Describes the method's resulting state, for error messages. Built once, like `ofAnswer`. */
   readonly ofState: string;
   readonly run: (...args: never[]) => unknown;
   readonly kind: "command" | "query" | "alarm" | "result";
-  /** Only the application's own messages, timers and effects may run it. */
+  /** If true, only the application's own messages, timers and effects may run the method. */
   readonly isInternal: boolean;
   readonly schemas: readonly ArgumentSchema[] | undefined;
 }
@@ -50,8 +51,8 @@ export interface MethodTarget {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
   /**
-   * The object as it is stored. Consecutive commands on one object can share one outcome, and this is the object before
-   * any of them has run.
+   * The object as it is stored. Consecutive commands on one object can share one outcome, and `stored` is the object
+   * before any of those commands has run.
    */
   readonly stored?: StoredObject | undefined;
   /** The time at which the object has expired. It is set while the overdue timers of the expired object run. */
@@ -74,14 +75,13 @@ export interface RunResult {
   /** The index values of the resulting state, if that state is written and its type has indexes. */
   indexed: ObjectIndexValues | undefined;
   removed: boolean;
-  /** `null` clears the alarm, `undefined` leaves it. */
+  /** `null` clears the alarm, and `undefined` leaves the alarm unchanged. */
   alarmMs: number | null | undefined;
   alarmProvenance: Provenance | undefined;
   sent: Envelope[] | undefined;
-  /**
-   * `sentBytes` is the size of the run's messages, timers and effects. `startedBytes` is the size of its effects alone.
-   */
+  /** The size of the run's messages, timers and effects. */
   sentBytes: number;
+  /** The size of the run's effects alone. */
   startedBytes: number;
   taskChanges: TaskChange[] | undefined;
   /**

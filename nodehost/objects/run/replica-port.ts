@@ -1,4 +1,7 @@
-/** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
+/**
+ * The functions that objects need from their host. host.ts provides these functions from a NodeHost, and testing.ts
+ * provides them without a NodeHost.
+ */
 
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -31,7 +34,10 @@ export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions,
 
 /** Finds and calls the other shards of a keyspace, for example to deliver the messages that objects `send`. */
 export interface ObjectPeers {
-  /** The shard that has this key in the keyspace of shard `from`. Undefined while that is not known. */
+  /**
+   * Returns the shard that holds `key`, within the keyspace to which shard `from` belongs. Returns undefined while the
+   * key's shard is not known.
+   */
   shardOf(from: ShardId, key: string): ShardId | undefined;
   /** Passes the call to any host with a replica of its shard. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
@@ -43,7 +49,7 @@ export interface ObjectPeers {
   watch?(shardId: ShardId, query: Uint8Array, options: CallOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
-/** The interface through which the code that runs objects uses one local replica of an object shard, and its host. */
+/** Gives the code that runs objects access to one local replica of an object shard, and to that replica's host. */
 export interface ReplicaPort {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly shardId: ShardId;
@@ -83,14 +89,18 @@ export interface ReplicaPort {
    * and the entry is known to add no data.
    */
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
-  /** Starts a background snapshot that replaces the older snapshot and the log. Undefined without a disk. */
+  /**
+   * Starts a background snapshot that replaces the older snapshot and the log. This method is absent if there is no
+   * disk.
+   */
   compact?(): void;
   /** Shares out the host's CPU time among its shards, in time slices. Undefined without a host, as in `TestObjects`. */
   readonly slices?: CallScheduler;
   /** Resolves when the next step of background work may run. Undefined without a host. */
   nextStep?(): Promise<void> | undefined;
   /**
-   * Rejects with the error to give a caller for a type or method that this host lacks. Default: rejects with `error`.
+   * Rejects with the error that a caller should get when this host lacks the requested type or method. The default is
+   * to reject with `error`.
    */
   explainUnknown?(error: OpError): Promise<never>;
   /**
@@ -119,8 +129,8 @@ export function frozenError(): OpError {
 }
 
 /**
- * The error for a request to a shard that was split, if the request is not forwarded to a child. No replica of the
- * shard will ever answer it.
+ * The error for a request to a shard that was split, if the request is not forwarded to a child shard. No replica of
+ * the split shard will ever answer the request.
  */
 export function splitError(shardId: ShardId): OpError {
   const what = `shard ${shardId} was split, and other shards have its objects: begin again`;
@@ -157,7 +167,10 @@ export function reachableLevel(replica: ReplicaPort): number {
   return Math.min(replica.level(), FEATURE_LEVEL);
 }
 
-/** Raises the shard's feature level as far as this host may. Throws DL_ERR_VERSION if that is below `level`. */
+/**
+ * Raises the shard's feature level as far as this host may. Throws DL_ERR_VERSION if the reachable level is below
+ * `level`.
+ */
 export async function ensureFeatureLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},

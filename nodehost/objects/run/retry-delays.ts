@@ -1,6 +1,6 @@
 /**
- * The pause before a task or an effect runs again. It has jitter, so that work that has failed together is not retried
- * together. If the random number is 0, the pause has no jitter. `TestObjects` relies on that.
+ * The pause before a task or an effect runs again. The pause has jitter, so that work that has failed together is not
+ * retried together. `TestObjects` relies on the pause having no jitter if the random number is 0.
  */
 import { backoffMs } from "../../../shared/backoff.js";
 import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
@@ -27,7 +27,7 @@ const SPREAD = 1.5;
 const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
 
 /**
- * Returns an effect's backoff bounds. If the effect sets only one bound, the default of the other is adjusted to fit.
+ * Returns an effect's backoff bounds. If the effect sets only one bound, the other bound's default is adjusted to fit.
  */
 export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
   const { minMs = Math.min(EFFECT_BACKOFF.minMs, retry.maxMs ?? Number.POSITIVE_INFINITY) } = retry;
@@ -56,7 +56,10 @@ export function taskPauseMs(key: string, failures: number, random: RandomInts): 
   return pauseMs(TASK_BACKOFF, failures, { int: (count) => Math.floor(share * count) });
 }
 
-/** The time of the attempt after a `RetryAfter`. It stays before `NEVER_MS`, which marks a stopped task. */
+/**
+ * Returns the time at which the next attempt is due after a `RetryAfter`. That time is always before `NEVER_MS`, which
+ * marks a stopped task.
+ */
 export function retryAfterDueMs(now: number, ms: number, random: RandomInts): number {
   const jitterMs = random.int(Math.floor(Math.min(ms * NAMED_JITTER.share, NAMED_JITTER.maxMs)) + 1);
   return Math.min(now + Math.ceil(ms) + jitterMs, NEVER_MS - 1);

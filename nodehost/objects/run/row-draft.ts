@@ -1,7 +1,7 @@
 /**
  * The rows of one object as its commands see them: the stored rows, overlaid with the changes of the commands that have
- * run since. These commands share an outcome, so their changes go into the log together. The changes of the last
- * command are tentative until `commit`.
+ * run since those rows were stored. These commands share an outcome, so their changes go into the log together. The
+ * changes of the last command are tentative until `commit`.
  */
 
 import { advanceAppendCounter, justAfter, type KeyRange } from "../../../shared/objects/order.js";
@@ -12,10 +12,11 @@ import { baseVersionOf, collectionOf, type StoredObject, valueOfRow, versionOfRo
 import { KeyGaps } from "../table/key-gaps.js";
 
 /**
- * Upper bounds for the overhead of one row and of one collection in a log entry. The row's value and the characters of
- * its key are counted separately.
+ * An upper bound for the overhead of one row in a log entry. The row's value and the characters of its key are counted
+ * separately.
  */
 const ROW_BYTES = 8;
+/** An upper bound for the overhead of one collection in a log entry. */
 const COLLECTION_BYTES = 96;
 /**
  * The number of stored keys that a scan reads first. It is small, because the read may be wasted: if a page of keys
@@ -33,7 +34,7 @@ interface Pending {
   readonly rows: Map<string, string>;
   /** The keys of `rows` that are not deleted. */
   readonly order: SortedKeys;
-  /** Ranges of stored rows that are deleted, which scans skip. */
+  /** The ranges in which the stored rows are deleted. Scans skip these ranges. */
   readonly gaps: KeyGaps;
   size: number;
   last: number;
@@ -66,7 +67,7 @@ export class RowDraft {
     return this.#stored;
   }
 
-  /** True if the current command has written a row, and not only deleted rows. */
+  /** True if the current command has written a row. Deleting a row does not count. */
   get hasSetRows(): boolean {
     return this.#hasSetRows;
   }

@@ -1,4 +1,6 @@
-/** Converts rows that an older version has written, with the `migrate` of their collection. Nothing is written back. */
+/**
+ * Uses a collection's `migrate` function to convert rows that an older version has written. Nothing is written back.
+ */
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { RowKey } from "../../../shared/objects/order.js";
@@ -20,7 +22,10 @@ export function hasMigrate({ collections }: ObjectDefinition, name: string): boo
   return collections?.[name]?.migrate !== undefined;
 }
 
-/** The encoded value of a row in the form of the definition's version. Throws what the application throws. */
+/**
+ * Converts a row's value to the format of `definition.version`, and returns it encoded. Errors that the application
+ * throws are passed on.
+ */
 export function migratedRow(definition: ObjectDefinition, name: string, { key, value, from }: OlderRow): Uint8Array {
   const row = `row ${JSON.stringify(key)} of ${definition.name}.${name}`;
   if (from > definition.version) {
@@ -37,9 +42,9 @@ export function migratedRow(definition: ObjectDefinition, name: string, { key, v
 }
 
 /**
- * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4 rows store
- * no version and are assumed to have their object's version. Raising that version would make the old rows look as if
- * they had been converted.
+ * Throws if a command would raise the version of an object that has rows to migrate. Below feature level 4, a row
+ * stores no version and is assumed to have its object's version. Raising the object's version would make the old rows
+ * look as if they had been converted.
  */
 export function checkRowMigrationSupported(stored: StoredObject | undefined, definition: ObjectDefinition): void {
   if (stored === undefined || stored.version === definition.version) return;

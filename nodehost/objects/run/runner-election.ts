@@ -3,13 +3,14 @@
  * older version of the object types. Then that replica runs the commands, so that no state is migrated while the
  * upgrade can still be rolled back. Leadership itself stays free for the masters to balance.
  *
- * Replicas announce their type versions in the log. A replica that is the runner instead of the leader repeats its
+ * Replicas announce their type versions in the log. If the runner is not the leader, the runner repeats its
  * announcement every second, and the leader removes an announcement that is not repeated. Two runners at a time are
  * safe: only one of their conflicting outcomes applies. The last replica with the old version withdraws its
  * announcement when its host closes, so that commands need not wait until the leader removes it.
  *
- * The child of a split begins with the announcements of its parent's replicas, as placeholders for its own. Nobody
- * repeats them, so the leader removes them like those of silent replicas.
+ * The child of a split begins with the announcements of its parent's replicas, as placeholders for the announcements of
+ * its own replicas. Nobody repeats the placeholders, so the leader removes them like the announcements of silent
+ * replicas.
  *
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
  */
@@ -33,9 +34,9 @@ const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 /**
  * When the host of the last replica with the old type versions closes, that replica keeps running commands for at least
- * this long. Once the host's effects have also ended, it withdraws its announcement, and so lets the new version take
- * over. The delay matters if all hosts are being stopped, for example to roll back: the hosts with the new version are
- * gone by then, so they migrate no states.
+ * this long. Once the host's effects have also ended, the replica withdraws its announcement, and so lets the new
+ * version take over. The delay matters if all hosts are being stopped, for example to roll back: the hosts with the new
+ * version are gone by then, so they migrate no states.
  */
 const LINGER_MS = 2_000;
 /**
@@ -52,15 +53,14 @@ export class RunnerElection {
   #runnerJobs: readonly BackgroundJob[] = [];
   /** The latest term in which the state machine is known to have applied all entries of earlier terms. */
   #caughtUpTerm = -1;
-  /**
-   * `#preferred` lists the replicas that take precedence over this one as the runner. `#standsInFor` lists the replicas
-   * over which this one takes precedence.
-   */
+  /** The replicas that take precedence over this replica as the runner. */
   #preferred: readonly number[] = [];
+  /** The replicas over which this replica takes precedence as the runner. */
   #standsInFor: readonly number[] = [];
   /**
-   * How many of the leader's checks have found each announcement of type versions unchanged, which means that its
-   * replica has not repeated it. Keyed by the announcement's log index. See `MISSED_ROUNDS_MAX`.
+   * For each announcement of type versions, the number of checks in which the leader has found it unchanged. An
+   * unchanged announcement is one that its replica has not repeated. The key is the announcement's log index. See
+   * `MISSED_ROUNDS_MAX`.
    */
   #missed = new Map<number, number>();
   #nextRoundMs = 0;
@@ -214,8 +214,9 @@ export class RunnerElection {
   }
 
   /**
-   * The replicas whose announcements of type versions the leader removes unless they are repeated: the replicas that
-   * take precedence as the runner, and the placeholders that this shard has inherited from its parent in a split.
+   * Returns the replicas that must repeat their announcements of type versions, or else the leader removes those
+   * announcements. These are the replicas that take precedence as the runner, and the placeholders that this shard has
+   * inherited from its parent in a split.
    */
   #awaited(): number[] {
     return [

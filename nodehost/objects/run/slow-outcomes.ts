@@ -1,8 +1,8 @@
 /**
- * Proposes the outcomes of slow commands and tasks. These block their host, so the other replicas may elect a new
- * leader meanwhile, and the entry with the outcomes is lost. If the new leader ran the same commands again, it would
- * lose its term in the same way, and so on forever. So the replica that has the outcomes forwards them to the current
- * leader.
+ * Proposes the outcomes of slow commands and tasks. Slow commands and tasks block their host, so the other replicas may
+ * elect a new leader meanwhile, and the entry with the outcomes is lost. If the new leader ran the same commands again,
+ * it would lose its term in the same way, and so on forever. So the replica that has the outcomes forwards them to the
+ * current leader.
  *
  * That is as safe as any other case in which two replicas run the same command: an outcome applies only to the object
  * revision on which it ran, and only if its calls and tasks are still open.
@@ -46,8 +46,8 @@ export function proposeAcrossTerms(
   const { env } = replica;
   const endMs = env.now() + KEEP_MS;
   /**
-   * The result of an attempt that may have been applied. It is reported instead of a later refusal or stale outcome,
-   * which would wrongly suggest that nothing was applied.
+   * The result of an attempt that may have been applied. This result is reported instead of a later refusal or stale
+   * outcome, because those would wrongly suggest that nothing was applied.
    */
   let uncertain: RequestResult | undefined;
   const onResult = (result: RequestResult): void => {

@@ -1,8 +1,8 @@
 /**
  * A host that stops requeues its interrupted effect attempts through the log. That fails if their shard has no quorum,
  * as when all hosts are stopped together. This module saves those attempts in a file, and the next start reports them.
- * The file is only a hint. Without it the attempts count as failed, like those of a crashed host. An item of the file
- * changes nothing unless the shard still has exactly this attempt.
+ * The file is only a hint. Without the file, the attempts count as failed, like the attempts of a crashed host. An item
+ * in the file takes effect only if the shard still has exactly the attempt that the item names.
  *
  * The file is JSON: an array of [shard, replica, task, number of the attempt, id of the effect].
  */

@@ -7,7 +7,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { CALL_TIMEOUT_MS, type ReplicaPort } from "./replica-port.js";
 
-/** Ends one wait: it rejects with `code` if that is given, and resolves otherwise. */
+/** Ends one wait. The wait's promise rejects with `code` if a code is given, and resolves if none is given. */
 type End = (code?: ErrorCode) => void;
 
 /** Suspends calls until a named event occurs, enforces their timeouts, and limits their number. */

@@ -20,7 +20,7 @@ export class Warnings {
     this.#logger = logger;
   }
 
-  /** Logs a warning once per method and `topic`, which distinguishes the mistakes of one method. */
+  /** Logs a warning once per method and topic. `topic` distinguishes different mistakes in the same method. */
   once(method: string, topic: string, text: string): void {
     const id = `${topic} ${method}`;
     if (this.#given.has(id)) return;
@@ -41,7 +41,7 @@ export interface UsedCollection {
 
 type Callee = (...args: never) => unknown;
 
-/** Warns about calls of a collection that are valid, but probably mistakes (shared/objects/call-warnings.ts). */
+/** Warns when a call to a collection is valid, but is probably a mistake (shared/objects/call-warnings.ts). */
 export class CollectionWarnings {
   readonly #given = new CallWarnings();
   readonly #logger: Logger;
@@ -104,9 +104,10 @@ export class CollectionWarnings {
 }
 
 /**
- * False if a bound of `list` seems to have the wrong type. There are three cases: the bound is a string and the
- * collection has only number keys; the bound is a number and it has only string keys; or `after` or `before`
- * (`isBound`) is a string of digits and the listed keys include numbers.
+ * Checks whether a bound of `list` fits the collection's keys. Returns false if the bound seems to have the wrong type.
+ * There are three cases: the bound is a string and the collection has only number keys; the bound is a number and the
+ * collection has only string keys; or `after` or `before` (`isBound`) is a string of digits and the listed keys include
+ * numbers.
  */
 function fitsKeys({ rows, name }: UsedCollection, bound: unknown, keys: readonly string[], isBound: boolean): boolean {
   const { size, last } = rows.head(name);

@@ -1,12 +1,13 @@
 /**
  * Kills the process if a command or query does not return. Such a call blocks the event loop, so the host could not
  * even say that it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to
- * stderr and kills the process, so that other hosts take over. A call is in no log, so it does not run again after a
- * restart. Alarms and messages do run again, so the thread also records their hang in the crash marker
+ * stderr and kills the process, so that other hosts take over. A call is not recorded in any log, so it does not run
+ * again after a restart. Alarms and messages do run again, so the thread also records their hang in the crash marker
  * (crash-marker.ts).
  *
- * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event
- * loop sends heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
+ * An effect may block after any of its `await`s, and nothing marks the point at which it resumes. So while effects run,
+ * the event loop sends heartbeats. If the heartbeats stop, the thread interrupts the process and lets effect-scope.ts
+ * name the effect.
  */
 import { Worker } from "node:worker_threads";
 import { checkInterrupts } from "../../../shared/patches/interrupt.js";
@@ -49,8 +50,9 @@ export class Watchdog {
   readonly #names = new Map<string, number>();
   #end: number = WatchdogField.NamesAt;
   /**
-   * The offset, in the shared memory, of the name of the last task that ran in this iteration of the event loop, or 0.
-   * That task still counts as running until the next iteration, because it may have started an endless promise chain.
+   * Identifies the last task that ran in this iteration of the event loop, by the offset of its name in the shared
+   * memory. The value is 0 if there is no such task. That task still counts as running until the next iteration,
+   * because it may have started an endless promise chain.
    */
   #lastTask = 0;
   #worker: Worker | undefined;
@@ -87,7 +89,7 @@ export class Watchdog {
     return Math.ceil(this.#limitMs / CHECKS_PER_LIMIT / 2);
   }
 
-  /** Signals that the event loop is running. With `false`, no further beats are expected. */
+  /** Signals that the event loop is running. If `expectsMore` is false, no further beats are expected. */
   beat(expectsMore: boolean): void {
     Atomics.store(
       this.#fields,
@@ -117,8 +119,8 @@ export class Watchdog {
 
   /**
    * Starts the watchdog thread. A thread runs the preloads in NODE_OPTIONS again, and a preload that listens on a port
-   * would fail and crash the process. So the thread first starts without the preloads. If that fails, it starts again
-   * with them, because they may be needed to resolve its file.
+   * would fail and crash the process. So the thread first starts without the preloads. If that start fails, the thread
+   * starts again with the preloads, because they may be needed to resolve the thread's file.
    */
   #start(mayInterrupt: boolean, hasPreloads = false): Worker {
     const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd, mayInterrupt };

@@ -1,8 +1,8 @@
 /**
- * The ids of effects, and the seeds of timers, alarms and messages. Those that a call creates are random. Those that a
- * task creates derive from the task's seed. So if a timer fires again after a restore from a backup, it starts effects
- * with the same ids as the first time. That also holds for effects that it starts indirectly, however many timers,
- * messages and effects lie in between.
+ * Generates the ids of effects, and the seeds of timers, alarms and messages. When a call creates these ids and seeds,
+ * they are random. When a task creates them, they derive from the task's seed. So if a timer fires again after a
+ * restore from a backup, it starts effects with the same ids as the first time. That also holds for effects that it
+ * starts indirectly, however many timers, messages and effects lie in between.
  *
  * The input of the hash must never change, because a backup of one release may be restored under another.
  */

@@ -21,22 +21,26 @@ import { type AnswerBinding, answerOfCall, resultOf } from "./outcome.js";
 
 /** The interval at which expired answers are removed, measured on the shard's replicated clock. */
 export const SWEEP_MS = 10_000;
-/** Memory of a stored answer besides its value. */
+/** The memory that a stored answer uses in addition to its value. */
 const ANSWER_BYTES = 200;
 /**
- * Tells calls with an idempotency key from other calls, by their deadline (`latestMs`). A client's first call is
- * treated as having a key if its deadline is further ahead than this. The value lies between the two kinds of deadline:
- * clients that confirm their answers choose at most 270 s, and an Idempotency-Key needs 300 s.
+ * The threshold that distinguishes calls with an idempotency key from other calls, by their deadline (`latestMs`). A
+ * client's first call is treated as having a key if its deadline is more than `KEYED_MS` ahead. This threshold lies
+ * between the two kinds of deadline: clients that confirm their answers choose at most 270 s, and an Idempotency-Key
+ * needs 300 s.
  */
 const KEYED_MS = 285_000;
 /** Truncates a call's fingerprint to 30 bits, because V8 stores such a number without an allocation. */
 const FINGERPRINT_MASK = 2 ** 30 - 1;
 /**
  * Once stored answers exceed their memory budget, calls are refused for a client or object that uses more than `SHARE`
- * of the budget. Above 1.5 times the budget, calls are also refused for a caller (with all its clients) that uses more
- * than `CALLER_SHARE`.
+ * of the budget.
  */
 const SHARE = 1 / 64;
+/**
+ * Once stored answers exceed 1.5 times their memory budget, calls are also refused for a caller that uses more than
+ * `CALLER_SHARE` of the budget with all its clients together.
+ */
 const CALLER_SHARE = 1 / 8;
 
 interface Client {
@@ -50,7 +54,8 @@ interface Client {
   answers: AnsweredCall[];
   /**
    * Says who is charged for the memory of the answers. If this record stands for an idempotency key, the called object
-   * is charged, and this is its type and key. For an ordinary client this is "", and the client itself is charged.
+   * is charged, and the field holds that object's type and key. For an ordinary client the field is "", and the client
+   * itself is charged.
    */
   readonly object: string;
   bytes: number;
@@ -133,7 +138,8 @@ export class Answers {
 
   /**
    * Returns the reason why this call's answer cannot be stored, or undefined if it can. Above the memory budget, the
-   * largest users are refused first: one object or client, then its caller, and everybody only at twice the budget.
+   * largest users are refused first: a single object or client, and then its caller. Only at twice the budget is
+   * everybody refused.
    */
   shortage(
     { type, key }: Pick<ObjectCall, "type" | "key">,
@@ -180,8 +186,8 @@ export class Answers {
   }
 
   /**
-   * Stores an answer, and drops the earlier answers whose receipt the client confirms with this call. `type` and `key`
-   * name the object that answered.
+   * Stores an answer. With this call, the client also confirms that it has received earlier answers, so those answers
+   * are dropped. `type` and `key` name the object that answered.
    */
   store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
     const account = this.#account(call.caller);
@@ -312,8 +318,8 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
 }
 
 /**
- * Returns the key of the only object that a client has called, or undefined if that is not known. Reads the start of
- * what `writeClient` writes from snapshot version 2 on.
+ * If a client is known to have called only one object, returns that object's key. Otherwise returns undefined. Reads
+ * the start of the client's record, in the format that `writeClient` uses from snapshot version 2 on.
  *
  * A client's record names an object only if the call had an idempotency key, which is recognized by its distant
  * deadline. But the first call of an ordinary client whose clock is ahead looks the same, and its later calls go to any

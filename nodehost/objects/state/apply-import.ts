@@ -7,7 +7,8 @@
  *   release   varint count, each a text type and a text key
  *   progress  text id, text progress (import-rows.ts)
  *
- * Invariants: an object and the hold on its timers are written in one step. Each page of timers is applied once.
+ * Invariants: an object is written, and its timers are suspended (held), in one step. Each page of timers is applied
+ * once.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { RecordResult } from "../../../shared/objects/imports.js";
@@ -23,8 +24,8 @@ import type { TaskChange } from "./task-changes.js";
 import type { Task } from "./task-store.js";
 
 /**
- * The most timers of one object that an entry releases. Once the entry has released this many in total, it begins no
- * further object. All replicas must apply an entry alike, so this must never change.
+ * The maximum number of timers that one entry releases for one object. Once the entry has released this many timers in
+ * total, it does not start on another object. All replicas must apply an entry alike, so this number must never change.
  */
 const RELEASED_TIMERS = 2048;
 
@@ -137,8 +138,8 @@ function importOne(
 
 /**
  * Replaces an object's state, rows and timers, but keeps its incarnation, the id to which its tasks belong. If the
- * outcome does not change a due timer or the alarm, that task is kept instead of being created again. So the task keeps
- * its count of failures, and an expiry still waits for the effects of overdue timers.
+ * outcome leaves a due timer or the alarm unchanged, the task for that timer or alarm is kept instead of being created
+ * again. So the task keeps its count of failures, and an expiry still waits for the effects of overdue timers.
  */
 function update(
   state: TaskApplyContext,
@@ -181,10 +182,10 @@ function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number,
 }
 
 /**
- * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. It begins no
- * further object once it has released `RELEASED_TIMERS` timers, so it may cover only the first objects of the entry.
- * Normally all tasks of an object are released in one step, so that they run in time order. Only an object with very
- * many timers needs several entries, which release the earliest timers first.
+ * Applies a release entry, which resumes the timers, alarms and expiries that an import has suspended. Once
+ * `RELEASED_TIMERS` timers are released, the function does not start on another object, so it may cover only the first
+ * objects of the entry. Normally all tasks of an object are released in one step, so that they run in time order. Only
+ * an object with very many timers needs several entries, which release the earliest timers first.
  */
 export function applyRelease(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;

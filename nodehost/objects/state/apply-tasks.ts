@@ -5,9 +5,9 @@
  * - A timer, an effect and a reply belong to one incarnation of their object, and end with it. An object that is
  *   removed and created again is a new incarnation (stored-object.ts).
  * - A timer is either a row in the table of rows (timer-rows.ts) or, once it has fired, a task. It is never both.
- * - An effect becomes its result in one step, so it has at most one result.
- * - A replica claims an attempt of an effect before it runs the attempt, so the count of attempts includes those whose
- *   host has died. Attempts that a planned stop has requeued keep their numbers, and are counted separately.
+ * - An effect is replaced by its result in one step, so an effect has at most one result.
+ * - A replica claims an attempt of an effect before it runs the attempt, so the count of attempts includes attempts
+ *   whose host has died. Attempts that a planned stop has requeued keep their numbers, and are counted separately.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -68,9 +68,9 @@ function incarnationOf({ data }: TaskApplyContext, { type, key }: Named): number
 }
 
 /**
- * Derives the provenance for a task that was stored without one. A provenance is the type version under which a task
- * was stored, and a seed for the ids that it generates (provenance.ts). The task is assumed to have the version that
- * its object had at the upgrade to feature level 4. Old messages get no seed.
+ * Derives the provenance for a task that was stored without one. A provenance consists of the type version under which
+ * a task was stored, and a seed for the ids that the task generates (provenance.ts). The task is assumed to have the
+ * version that its object had at the upgrade to feature level 4. Old messages get no seed.
  */
 export function deriveLegacyProvenance(
   task: NewTask,
@@ -84,8 +84,8 @@ export function deriveLegacyProvenance(
 }
 
 /**
- * True if an outcome creates a timer or an effect, or sends an ask (a message that expects a reply). These are stored
- * under the object's incarnation id (stored-object.ts), so the object must then have such an id.
+ * True if an outcome creates a timer or an effect, or sends an ask (a message that expects a reply). Timers, effects
+ * and asks are stored under the object's incarnation id (stored-object.ts), so the object must then have such an id.
  */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
@@ -164,8 +164,8 @@ export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
 }
 
 /**
- * Retries, stops or drops tasks, and removes objects, at the request of an operator or a restarted host. If an object
- * waits for a dropped effect, or for the reply to a dropped message (an ask), it gets a failure. Returns the number of
+ * Retries, stops or drops tasks, and removes objects, at the request of an operator or a restarted host. An object gets
+ * a failure if it waits for a dropped effect, or for the reply to a dropped message (an ask). Returns the number of
  * tasks that were not found.
  */
 export function applyRepair(

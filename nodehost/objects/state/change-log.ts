@@ -16,8 +16,8 @@
  *
  * Invariants:
  * - No item spans two segments.
- * - The items of each Raft entry begin with the checksum of all logged entries before it. So two logs with the same
- *   checksum at an offset have the same history up to there.
+ * - The items of each Raft entry begin with the checksum of all logged entries before it. So two change logs with the
+ *   same checksum at an offset have the same history up to that offset.
  * - A segment is trimmed only if the log has grown by more than the bound since the end of that segment.
  */
 import { crc32 } from "node:zlib";
@@ -50,13 +50,13 @@ export const ItemKind = {
   /** All rows of the collection `name` were removed. */
   Cleared: 3,
   /**
-   * An import has replaced the collection's rows with rows that it uploaded in earlier entries. They are too many to
-   * list in the change log.
+   * An import has replaced the collection's rows with rows that it uploaded in earlier entries. The new rows are too
+   * many to list in the change log.
    */
   Staged: 4,
-  /** These rows of the collection were set or deleted. */
+  /** The rows that `keys` names were set or deleted in the collection. */
   Rows: 5,
-  /** The timers with these names, or the alarm, were set or have ended. */
+  /** The alarm, or the timers that `keys` names, were set or have ended. */
   Timers: 6,
 } as const;
 
@@ -81,8 +81,9 @@ export interface ChangeLogHead {
   readonly id: number;
   readonly bornIndex: number;
   readonly bytesMax: number;
-  /** The log is complete from the byte offset `start` and the time `sinceMs` on. Older changes may be trimmed. */
+  /** The byte offset from which the log is complete. Older changes may be trimmed. */
   readonly start: number;
+  /** The time from which the log is complete. */
   readonly sinceMs: number;
   readonly tailStart: number;
   readonly checksum: number;
@@ -164,7 +165,7 @@ export class ChangeLog {
     else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ItemKind.Timers, task);
   }
 
-  /** Must be called after each applied Raft entry. Adds the entry to the checksum if it has logged a change. */
+  /** Must be called after each applied Raft entry. If the entry has logged a change, adds the entry to the checksum. */
   endEntry(entry: Uint8Array): void {
     if (this.#isInEntry) this.checksum = crc32(entry, this.checksum);
     this.#isInEntry = false;
@@ -176,8 +177,8 @@ export class ChangeLog {
   }
 
   /**
-   * Returns the checksum that the log had when it ended at `offset`, or undefined if it never ended there. The offset
-   * must not have been trimmed.
+   * Returns the checksum that the log had when `offset` was its end. Returns undefined if `offset` was never the end of
+   * the log. The offset must not have been trimmed.
    */
   checksumAt(offset: number): number | undefined {
     if (offset >= this.end) return offset === this.end ? this.checksum : undefined;
