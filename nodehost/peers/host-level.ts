@@ -1,7 +1,7 @@
 /**
  * Tracks the feature level of a host. With masters, the host uses the deployment's current level (the *level in
- * force*), which the masters' replies carry, and refuses peers that do not support that level. Without masters, each
- * shard uses the lowest level of its members' hosts, and no peer is refused.
+ * force*), and refuses peers that do not support that level. The host learns the level from the masters' replies.
+ * Without masters, each shard uses the lowest level of its members' hosts, and no peer is refused.
  *
  * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
  * an older version can fall below the level at which data was written.

@@ -3,7 +3,7 @@
  * masters.
  *
  * A host's time advances with its monotonic clock, so one reading per connection is enough. The reading was taken
- * before it arrived, so a peer's time is never overestimated. It stays valid after the peer has disconnected.
+ * before it arrived, so a peer's time is never overestimated. The reading stays valid after the peer has disconnected.
  */
 import { type ClockVote, medianClockRange } from "../../shared/clock-votes.js";
 import { machineOf } from "../../shared/input/host-port.js";
@@ -51,8 +51,8 @@ export class PeerClocks {
 
   /**
    * The latest time that a majority of the voters' machines have reached, as an offset from this host's monotonic
-   * clock. Undefined until enough of them have reported. Witnesses count as voters, so that any quorum on different
-   * machines can determine a time.
+   * clock. Undefined until enough of these machines have reported. Witnesses count as voters, so that any quorum on
+   * different machines can determine a time.
    */
   offsetOf(replicaId: ReplicaId, { voters, witnesses }: Membership, own: Clock): number | undefined {
     const members = [...voters, ...witnesses].map(([id, target]) => {

@@ -22,14 +22,12 @@ const DIGEST_BYTES = 16;
 const HEAD_BYTES = 8;
 /**
  * Up to this size, ASCII is decoded in a JavaScript loop, which is faster than a native call. V8 keeps such a small
- * buffer in its heap, and a native call would first have to move it out.
+ * buffer in its heap, and a native call would first have to move the buffer out of the heap.
  */
 const SHORT_BYTES = 64;
-/**
- * `SEPARATOR` ends the prefix in a record's name, and `HIGHEST` serves as the upper bound of a range. Neither byte ever
- * occurs in an encoded UTF-16 code unit.
- */
+/** The byte that ends the prefix in a record's name. It never occurs in an encoded UTF-16 code unit. */
 const SEPARATOR = 0xfe;
+/** The byte that serves as the upper bound of a range. It never occurs in an encoded UTF-16 code unit. */
 const HIGHEST = 0xff;
 const APPEND = { append: true } as const;
 /**
@@ -55,8 +53,8 @@ export function encodeRecordName(table: number, prefix: string, key: string): Bu
 }
 
 /**
- * Splits names into prefix and key. Most names have the same prefix as the previous one, which is then not decoded
- * again.
+ * Splits names into prefix and key. Most names have the same prefix as the previous name. In that case the prefix is
+ * not decoded again.
  */
 export class NameReader {
   prefix = "";
@@ -133,7 +131,7 @@ export class Records {
   #scanned = 0;
   /** The highest key that LMDB has or is about to get. Undefined unless records are being appended. */
   #highest: Buffer | undefined;
-  /** Set while LMDB has records that the next transaction drops. `get` and `keys` do not see them. */
+  /** True while LMDB has records that the next transaction will drop. `get` and `keys` do not see those records. */
   areDiscarded = false;
 
   constructor(lmdb: CheckedLmdb, onDamage: CorruptionHandler) {
@@ -233,7 +231,7 @@ export class Records {
 
   /**
    * Runs `read` with file read-ahead. `read` must call `all` for the tables in order, and await `pass` between its
-   * steps. `pass` tells the read-ahead how many records were read, and may wait for it to catch up.
+   * steps. `pass` tells the read-ahead how many records were read, and may wait for the read-ahead to catch up.
    */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>, isNeeded?: () => boolean): Promise<void> {
     const before = this.#scanned;

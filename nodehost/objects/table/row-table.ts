@@ -53,7 +53,8 @@ export class RowTable implements Table<string> {
     this.#count(prefix, key, value, -1);
     found.rows.delete(key);
     found.order.delete(key);
-    // Drop the empty prefix. A replica restored from a snapshot would not have it, and both must order prefixes alike.
+    // Drop the empty prefix. A replica restored from a snapshot would not have the prefix, and both replicas must keep
+    // their prefixes in the same order.
     if (found.rows.size === 0) this.#prefixes.delete(prefix);
     return true;
   }

@@ -22,7 +22,7 @@ const KEPT_SLOTS_MAX = 128 * 1024;
 const MANY_SLOTS = 8 * 1024;
 /**
  * The size in bytes of the bitmap that remembers recently seen keys. Each key sets one bit, chosen by its hash. The
- * same number also says after how many keys the bitmap is cleared.
+ * bitmap is also cleared after this many keys.
  */
 const RECENT_KEYS = 2 * KEPT_SLOTS_MAX;
 /** Limits of the trial queue, where new entries stay on probation: its length, and its share of the memory budget. */
@@ -49,7 +49,7 @@ export abstract class CachedSlot {
   abstract readonly key: string;
   /** The number of recent accesses. The table increments it, and the cache resets it. */
   uses = 0;
-  /** The remaining fields belong to the cache. */
+  /** `bytes` and the fields below it belong to the cache. */
   bytes = 0;
   queue: Queue | undefined = undefined;
   older: CachedSlot | undefined = undefined;
@@ -118,7 +118,7 @@ export class SlotCache {
   }
 
   /**
-   * Adds a slot to the main cache, or to the trial queue for new entries. In the trial queue, its size counts as
+   * Adds a slot to the main cache, or to the trial queue for new entries. In the trial queue, the slot's size counts as
    * `roughBytes` instead of `weigh()`. `wasKept` means that the slot was in the main cache before, and only left it to
    * be changed.
    */
@@ -161,7 +161,8 @@ export class SlotCache {
   }
 
   /**
-   * Evicts slots that were not used for a minute or two, and slots above the budget. Must be called ten times a second.
+   * Evicts slots that were not used for a minute or two, and slots that do not fit into the cache's budget. Must be
+   * called ten times a second.
    */
   tidy(): void {
     const leastBytes = this.bytes - TIDY.bytes;

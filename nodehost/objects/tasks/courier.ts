@@ -1,11 +1,11 @@
 /**
  * Delivers the messages in a shard's outbox to the shards of their target objects. It runs only on the runner. Each
- * target shard has its own queue and budget (a `Link`), so a shard that is down delays no other.
+ * target shard has its own queue and budget (a `Link`), so a shard that is down does not delay the other shards.
  *
  * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
  * message numbers below the last one it received, so a message that was overtaken would be lost. All queues are
- * therefore filled from the same version of the key-to-shard map: after a split, message 9 must not reach a child while
- * message 5 waits in the queue for its parent.
+ * therefore filled from the same version of the key-to-shard map: after a split, message 9 must not reach a child shard
+ * while message 5 is still in the parent shard's queue.
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -32,13 +32,13 @@ const PROBE_MS = 500;
 /** The interval at which an `OutboxSender` with pending messages checks whether the key-to-shard map has changed. */
 const MAP_POLL_MS = 100;
 /**
- * Messages that tasks send may exceed the budget of a target shard's queue by this factor. So pending tasks can still
- * finish while calls are refused.
+ * A target shard's queue may exceed its budget by this factor for messages that are sent by tasks. So pending tasks can
+ * still finish while calls are refused.
  */
 const TASK_FACTOR = 1.5;
 /**
- * Like `TASK_FACTOR`, but for replies. It is higher, which gives replies capacity that asks (messages that expect a
- * reply) cannot use. So two shards that ask each other can keep answering.
+ * Like `TASK_FACTOR`, but for replies. This factor is higher, so that some capacity is available to replies but not to
+ * asks (messages that expect a reply). So two shards that ask each other can keep answering.
  */
 const REPLY_FACTOR = 2;
 /**
@@ -125,8 +125,8 @@ export class OutboxSender {
   }
 
   /**
-   * How full the outbox is, as a fraction of the budget for messages from calls. It is the higher of two values: how
-   * full the fullest queue for one target shard is, and how full the whole outbox is.
+   * How full the outbox is, as a fraction of the budget for messages from calls. It is the higher of two values: the
+   * fill level of the fullest target shard's queue, and the fill level of the whole outbox.
    */
   get fullness(): number {
     const { bytes } = this.#replica.machine.outbox;

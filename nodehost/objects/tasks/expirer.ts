@@ -3,22 +3,23 @@
  * them in this order:
  *
  * 1. The expiry and the object's earlier timers are turned into tasks, ahead of any backlog.
- * 2. These timers and the alarm run. The effects that they start get task ids above the expiry's id, by which a later
- *    runner recognizes them too.
+ * 2. These timers and the alarm run. The effects that they start get task ids above the expiry's id. These ids let a
+ *    later runner recognize the effects too.
  * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
  *
  * Each decision is made from the current state of the state machine, so a timer or effect may move the expiry, and the
  * runner may change. Below feature level 4 there is no step 1, and the timers become tasks when the backlog reaches
  * them.
  *
- * An object that a newer version has written does not expire on this host, because its tasks that wait for that version
- * may move the expiry. When the newer version is deployed again, those tasks are overdue, as after downtime.
+ * If a newer version has written an object, the object does not expire on this host. The reason is that its tasks that
+ * wait for the newer version may move the expiry. When the newer version is deployed again, those tasks are overdue, as
+ * after downtime.
  *
- * An object whose timers an import has suspended stays here until they are released. Its calls and messages wait,
- * because whatever they wrote would be removed with it.
+ * If an import has suspended an object's timers, the object stays in the `Expirer` until the timers are released. Its
+ * calls and messages wait, because whatever they wrote would be removed with the object.
  *
- * Invariant: while an object is here, the task scheduler runs none of its tasks by itself, so no task is in a batch
- * twice.
+ * Invariant: while an object is in the `Expirer`, the task scheduler runs none of the object's tasks by itself, so no
+ * task is in a batch twice.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -45,7 +46,7 @@ import { compareTasks } from "./task-heap.js";
 const OVERDUE_MS = 1_000;
 /** Maximum total size of an expired object's timers that are fired early, ahead of the shard's other due timers. */
 const FIRED_BYTES_MAX = 16 * 1024 * 1024;
-/** The most timers that one log entry fires by name. With the longest names, that entry has 0.8 MiB. */
+/** The maximum number of timers that one log entry fires by name. With the longest names, that entry has 0.8 MiB. */
 const ENTRY_TIMERS = 512;
 const NO_TASKS: readonly Task[] = [];
 
@@ -76,7 +77,8 @@ interface Expiring extends ObjectName {
 interface Step {
   readonly now: number;
   /**
-   * No timer that is stored as a row is due before this time. So all earlier timers have been turned into tasks.
+   * A lower bound for the due times of the timers that are stored as rows. So all earlier timers have been turned into
+   * tasks.
    */
   readonly timerMs: number;
 }
@@ -93,8 +95,8 @@ export class Expirer {
   /** The objects that must be examined again: first those for which calls wait, then the others. */
   readonly #changed = [new Set<Expiring>(), new Set<Expiring>()] as const;
   /**
-   * The objects that wait for a condition that must be polled, each with a function that returns true while it must
-   * keep waiting.
+   * The objects that wait for a condition that must be polled, each with a function that returns true while the object
+   * must keep waiting.
    */
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerName[] = [];
@@ -132,9 +134,9 @@ export class Expirer {
    * True if the task must be set aside because a newer version has written its object. This applies to the object's due
    * expiry, and to the timers that are due after that expiry.
    *
-   * The object's other tasks, except effects, are marked as waiting for that version instead. That mark would overwrite
-   * the due times of the expiry and the later timers, and these times decide whether they run when the newer version is
-   * deployed again.
+   * The object's other tasks, except effects, are marked as waiting for that version instead. The expiry and the later
+   * timers do not get that mark, because it would overwrite their due times. Those due times decide whether they run
+   * when the newer version is deployed again.
    */
   isSuspended(task: Task, stored: StoredObject | undefined, now: number): boolean {
     if (!this.#isTooNew(stored) || !["expiry", "timer"].includes(activityOfTask(task))) return false;
@@ -250,8 +252,8 @@ export class Expirer {
 
   /**
    * Must be called before a batch of tasks runs. Overdue timers in the batch may start effects, and their object's
-   * expiry must wait for those effects. So this notes the objects that have both an overdue timer in `tasks` and an
-   * expiry. Call `endSlice` after the tasks have run.
+   * expiry must wait for those effects. So this method records each object that has both an expiry and an overdue timer
+   * in `tasks`. Call `endSlice` after the tasks have run.
    */
   beginSlice(tasks: readonly Task[], now: number): void {
     const { machine } = this.#replica;

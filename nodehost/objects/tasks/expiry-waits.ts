@@ -1,7 +1,7 @@
 /**
  * Makes calls wait for an object that has expired but is not removed yet, on any replica. The runner is told to handle
  * that object first. Only the runner's clock decides on the expiry. So if the runner says that the object is still
- * alive, another replica lets its waiting calls continue, even if the object has expired by its own clock.
+ * alive, another replica lets its waiting calls continue, even if the object has expired by that replica's clock.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
@@ -55,8 +55,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * False if no object of the shard can have expired, so that calls need no check. In a shard without timers this does
-   * not read the clock.
+   * True if an object of the shard may have expired. If it is false, calls need no check. In a shard without timers,
+   * this getter does not read the clock.
    */
   get isNeeded(): boolean {
     const { machine } = this.#replica;
@@ -112,8 +112,8 @@ export class ExpiryWaits {
   }
 
   /**
-   * Serves the `expire` operation on the runner. Another replica sends it when its calls wait for an object that has
-   * expired by its clock, and resumes those calls after the answer.
+   * Serves the `expire` operation on the runner. Another replica sends this operation when its calls wait for an object
+   * that has expired by that replica's clock. After the answer, that replica resumes the calls.
    */
   async serve(object: ObjectName, options: CallOptions): Promise<undefined> {
     if (!this.#election.check()) await this.#election.catchUp(options);

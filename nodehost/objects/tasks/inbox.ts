@@ -1,6 +1,7 @@
 /**
- * Accepts the messages that shards deliver to this shard, including its own, unless this shard is full, is held for a
- * backup (state/holds.ts), or is frozen for a split. Any replica of the shard can accept them.
+ * Accepts the messages that are delivered to this shard, including those that the shard sends to itself. Messages are
+ * refused if this shard is full, is held for a backup (state/holds.ts), or is frozen for a split. Any replica of the
+ * shard can accept messages.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -24,9 +25,9 @@ import { isMessage } from "../state/task-store.js";
 const CLOSED_CACHE_MS = 500;
 /**
  * The shard refuses all deliveries once its backlog exceeds this multiple of its budget for failed messages. The
- * backlog consists of the messages that have failed, and those that wait because their object has no capacity to send,
- * their object has expired, or the host is full. This backstop is needed because senders learn late that an object
- * accepts no more messages, and senders of version 0.2 never learn it.
+ * backlog consists of the messages that have failed, and the messages that wait for one of three reasons: their object
+ * has no capacity to send, their object has expired, or the host is full. This backstop is needed because senders learn
+ * late that an object accepts no more messages, and senders of version 0.2 never learn it.
  */
 const BACKLOG_FACTOR = 3;
 
@@ -68,7 +69,7 @@ export class Inbox {
     return { closed: this.closed(), last };
   }
 
-  /** The closed objects: those that accept no more messages, because they have too many waiting or failed ones. */
+  /** The closed objects: those that accept no more messages, because they have too many waiting or failed messages. */
   closed(): readonly BackpressureTarget[] {
     const { machine, env, budgets } = this.#replica;
     const [parkedMax, waitingMax] = [budgets.bytesMax("failed"), budgets.bytesMax("inbox")];

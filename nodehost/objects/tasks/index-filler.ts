@@ -56,7 +56,7 @@ export class IndexBuilder {
 
   /**
    * Returns the next step, or undefined if nothing is left to do. With `isFull` (a full disk), it builds no index
-   * values, and returns only index declarations. Those exist as separate steps only from feature level 4 on.
+   * values, and returns only index declarations. Declarations exist as separate steps only from feature level 4 on.
    */
   next(isFull: boolean): IndexBuildStep | undefined {
     const { definitions, level } = this.#replica.machine;
@@ -121,8 +121,8 @@ export class IndexBuilder {
 
   /**
    * Returns the next step for a shard at feature level 3. At that level, all indexes of a type are declared and built
-   * together, and never by an older version than the highest one that has written a state of the type or declared its
-   * indexes.
+   * together. A version never declares or builds them if a newer version has written a state of the type or declared
+   * its indexes.
    */
   #fillAll(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { data, written, level } = this.#replica.machine;

@@ -1,10 +1,10 @@
 /**
- * Forwards the claims and reports of effect attempts that began before a split to the shards that now own their
- * effects. A forwarded claim is the heartbeat of a running attempt, and a report says how an attempt has ended. The
- * attempts continue on the parent's replica, so a split neither repeats nor loses one.
+ * Handles effect attempts that began before a split: it forwards their claims and reports to the shards that now own
+ * the effects. A forwarded claim is the heartbeat of a running attempt, and a report says how an attempt has ended. The
+ * attempts continue on the parent's replica, so a split neither repeats nor loses an attempt.
  *
- * A task id of the parent exists in at most one of its descendants, which assign only higher ids to their own tasks. So
- * every child receives the whole batch, and applies its own part.
+ * A task id of the parent exists in at most one of its descendants. The descendants assign only higher ids to their own
+ * tasks. So every child receives the whole batch, and applies its own part.
  */
 import { invalid } from "../../../shared/input/arguments.js";
 import { createOperationCaller } from "../../../shared/objects/operations.js";

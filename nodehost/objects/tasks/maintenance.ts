@@ -6,8 +6,8 @@
  *
  * One small entry is in flight at a time, so calls are not starved.
  *
- * If the replicas have different versions of the code, the runner has the oldest (runner-election.ts). So an index is
- * declared only when the code of all replicas defines it.
+ * If the replicas have different versions of the code, the runner has the oldest version (runner-election.ts). So an
+ * index is declared only when the code of all replicas defines it.
  */
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";

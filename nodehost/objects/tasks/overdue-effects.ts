@@ -3,13 +3,14 @@
  * of the object's overdue timers and alarm, and the effects that have waited for a host with the type version that they
  * need.
  *
- * Each of these effects gets its first attempt, however long it waits for a slot in which to run. Retries, and the
- * effects that `done` and `failed` start in turn, have until `timeoutMs` after the beginning of that attempt.
+ * Each of these effects gets its first attempt, however long it waits for a slot in which to run. Retries have a
+ * deadline, which is `timeoutMs` after the first attempt began. The same deadline applies to the follow-up effects that
+ * the `done` and `failed` handlers start.
  *
  * Any runner can identify these effects from the log, because their ids are above the id of the expiry's task
  * (expirer.ts). The exception is an effect that was started before the expiry became a task: only the runner that ran
- * the timer knows it. Each replica measures the time itself, from when it first sees the effect as the runner, so the
- * previous runner's downtime does not count.
+ * the timer knows about that effect. Each replica measures the time itself, from when it first sees the effect as the
+ * runner, so the previous runner's downtime does not count.
  */
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
@@ -100,8 +101,8 @@ export class OverdueEffects {
   }
 
   /**
-   * The time that the object's expiry still waits for retries of its effects, and for the effects that their `done` and
-   * `failed` handlers start. Undefined if the expiry has not waited yet.
+   * How much longer the object's expiry waits for retries of the object's effects, and for the follow-up effects that
+   * `done` and `failed` handlers start. Undefined if the expiry has not waited yet.
    */
   leftMs(incarnation: number): number | undefined {
     const wait = this.#waits.get(incarnation);

@@ -2,8 +2,9 @@
  * The task scheduler: hands due alarms, messages, timers and effect results to the executor, on the runner. One batch
  * of tasks (a "slice") is applied before the next begins, so messages keep their order and calls are not starved.
  *
- * Timers and alarms share each batch with messages, replies and results, so that a backlog of one kind does not hold up
- * the other. The tasks of an expired object go to the `Expirer`, and its messages wait.
+ * Two groups of tasks share each batch, so that a backlog in one group does not hold up the other group. Timers and
+ * alarms form one group, and messages, replies and results form the other. The tasks of an expired object go to the
+ * `Expirer`, and its messages wait.
  */
 
 import type { Delay } from "../../../shared/objects/operations.js";
@@ -57,15 +58,13 @@ export class Scheduler {
   readonly job: BackgroundJob;
   /** The queues of pending tasks. Undefined unless this replica is the runner. */
   #heaps: Heaps | undefined;
-  /** No timer that is stored as a row (one that is not a task yet) is due before this time. */
+  /** A lower bound for the due times of the timers that are stored as rows, and so are not tasks yet. */
   #timerMs = 0;
   #pausedUntilMs = 0;
   #nextPollMs = 0;
-  /**
-   * The id of the latest task that is suspected of a crash, and the number of tasks that must still run one at a time
-   * because of it.
-   */
+  /** The id of the latest task that is suspected of a crash. */
   #suspect = 0;
+  /** The number of tasks that must still run one at a time because of `#suspect`. */
   #singleRuns = 0;
 
   constructor(replica: ReplicaPort, parts: TaskSchedulerDeps) {
@@ -109,8 +108,8 @@ export class Scheduler {
   }
 
   /**
-   * Takes back from the `Expirer` the tasks of an object that was removed or has postponed its expiry. The object's
-   * messages can run now.
+   * Takes an object's tasks back from the `Expirer`, after the object was removed or has postponed its expiry. The
+   * object's messages can run now.
    */
   onExpiryEnded(tasks: readonly Task[]): void {
     if (this.#heaps !== undefined) this.#putBack(tasks, this.#heaps);
@@ -209,8 +208,8 @@ export class Scheduler {
   }
 
   /**
-   * Takes up to `count` due tasks in time order, but reserves half of the batch for each of the two queues if it has
-   * enough due tasks.
+   * Takes up to `count` due tasks in time order, but reserves half of the batch for each of the two queues, provided
+   * that the queue has enough due tasks.
    */
   #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;

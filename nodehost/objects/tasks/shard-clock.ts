@@ -1,7 +1,7 @@
 /**
  * Keeps a shard's time running while it is ahead of the hosts' time, as happens after wrong clocks are corrected. The
- * time cannot go back. If it stopped until the hosts caught up, no alarm would run and no answer would expire. So it
- * advances a little slower than real time, and the hosts catch up gradually.
+ * time cannot go back. If the shard's time stopped until the hosts caught up, no alarm would run and no answer would
+ * expire. So the shard's time advances a little slower than real time, and the hosts catch up gradually.
  *
  * Invariant: the clock continues only from committed times. So it forgets the time of a host that was briefly wrong,
  * and each command sees a time at or after that of all earlier commands, whichever host ran them.
@@ -26,11 +26,16 @@ const POLL_MS = 5_000;
  * They expire only when an entry advances the time, and a split may be waiting for their memory to be freed.
  */
 const IDLE_ANSWERS = { bytes: 100_000, ms: 60_000 };
-/** A shard whose time is further ahead of the hosts than this logs a warning, and shows it in its status. */
+/**
+ * A shard whose time is further ahead of the hosts than this logs a warning, and shows in its status that it is ahead.
+ */
 export const CLOCK_AHEAD_WARNING_MS = 10_000;
 const WARN_EVERY_MS = 3_600_000;
 
-/** How far the committed time of the shard is ahead of this host's; 0 if it is not, or if that is not known. */
+/**
+ * Returns how far the shard's committed time is ahead of this host's time. Returns 0 if the shard is not ahead, or if
+ * the difference is not known.
+ */
 export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time" | "knowsTime">): number {
   return replica.knowsTime() ? Math.max(0, replica.machine.answers.timeMs - replica.time()) : 0;
 }
@@ -57,7 +62,7 @@ export class ShardClock {
 
   /**
    * Returns the time for work whose outcome is committed: commands, tasks and effects. A command commits that time with
-   * its outcome, so the next runner continues from it. Queries must not use it: they commit nothing, so the next
+   * its outcome, so the next runner continues from it. Queries must not use this time: they commit nothing, so the next
    * runner's time may be behind the time that they saw.
    */
   now(): number {
