@@ -17,11 +17,11 @@ const RECENT_MS = 3_000;
  * The state of the connections between this host and a peer:
  * - `connected`: messages pass in both directions.
  * - `outboundOnly`: the peer accepts this host's connection, but has never sent a message to this process. Every host
- *   answers the identity query of a starting replica, so this lasts only if the peer cannot connect back.
+ *   answers the identity query of a starting replica, so this state lasts only if the peer cannot connect back.
  * - `inboundOnly`: the peer's messages arrive, but this host cannot connect to it.
  * - `stopped`: the network reports that the peer is not running.
- * - `unresolved`: the lookup of the peer's name fails or hangs. Docker's resolver does so for a container that has not
- *   started, but so does any resolver if this host is cut off from the network.
+ * - `unresolved`: the lookup of the peer's name fails or hangs. This happens with Docker's resolver for a container
+ *   that has not started. It also happens with any resolver if this host is cut off from the network.
  * - `silent`: nothing is known. Either the peer's machine is off, or this host is partitioned from it.
  */
 export type PeerState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";

@@ -42,12 +42,12 @@ import { Snapshotter } from "./snapshots/snapshotter.js";
 
 /**
  * A caller with `notifyCommit` waits only for the commit, and not for `update`. Its proposals are therefore admitted
- * even if the state machine is slow. Once this many commands are unapplied, they are delayed like any other proposals,
- * which bounds the backlog of the state machine.
+ * even if the state machine is slow. Once this many commands are unapplied, the caller's proposals are delayed like any
+ * other proposals. This delay bounds the backlog of the state machine.
  */
 const UNAPPLIED_COMMANDS_FREE = 1024;
 
-/** The parts of a replica, which start.ts creates before the replica first runs. */
+/** The parts of a replica. start.ts creates them before the replica first runs. */
 export interface ReplicaParts {
   readonly config: FullReplicaConfig;
   readonly app: string;
@@ -64,8 +64,8 @@ export interface TurnPorts extends ReplicaPorts {
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**
-   * The replica's membership changed. The member `added` may not know this replica yet; undefined if a snapshot
-   * replaced the whole membership.
+   * The replica's membership changed. The member `added` may not know this replica yet. `added` is undefined if a
+   * snapshot replaced the whole membership.
    */
   membersChanged(replica: Replica, added: ReplicaId | undefined): void;
 }
@@ -83,13 +83,13 @@ export class Replica
 {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** Only reload.ts replaces it. */
+  /** Only reload.ts replaces this configuration. */
   config: FullReplicaConfig;
   readonly app: string;
   readonly raft: RaftCore;
   readonly rsm: ReplicaStateMachine;
   readonly snapshotter: Snapshotter;
-  /** Tracks the pending requests. Undefined until the first request, and after `pack` has freed it. */
+  /** Tracks the pending requests. Undefined until the first request, and after `pack` has freed the tracker. */
   #requests: RequestTracker | undefined;
   /** The request counters, kept here while `#requests` is undefined. */
   #counts: RequestCounts;
@@ -97,7 +97,7 @@ export class Replica
   scheduled = false;
   armedSlot = UNARMED;
   readonly watched = new HostWatchState();
-  /** Reason why this replica no longer works, or empty. Such a replica only waits to be stopped. */
+  /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
   fault = "";
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
   hold = "";
@@ -302,7 +302,10 @@ export class Replica
     this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
   }
 
-  /** Avoids the leadership while this replica is not ready to lead and another voter is; see applying/unready-case.ts. */
+  /**
+   * Sets whether this replica avoids leadership because it is not ready to lead while another voter is ready. See
+   * applying/unready-case.ts.
+   */
   deferToReady(isOn: boolean): void {
     if (isOn === this.#defersToReady || !this.working) return;
     this.#defersToReady = isOn;
@@ -312,7 +315,8 @@ export class Replica
 
   /**
    * Records that the replica does not keep up or is damaged; undefined means that it has recovered. If the state
-   * machine is stalled or halted, the pending requests of remote callers fail, so that they try another replica.
+   * machine is stalled or halted, the pending requests of remote callers fail, so that these callers try another
+   * replica.
    */
   setTrouble(trouble: ApplyTrouble | undefined): void {
     this.trouble = trouble;
@@ -322,8 +326,8 @@ export class Replica
   }
 
   /**
-   * The error for callers that can try another replica, while this replica's state machine is stalled, or is damaged
-   * and leaves the calls to the other replicas (`yields`).
+   * Returns the error for callers that can try another replica. It is used while this replica's state machine is
+   * stalled, or while the state machine is damaged and this replica leaves the calls to the other replicas (`yields`).
    */
   stalledError(): OpError {
     return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
@@ -390,14 +394,17 @@ export class Replica
     return capacity.isUnlimited(this) && this.#tracker().window.isQuick(nowMs) && wal.window.isQuick(nowMs);
   }
 
-  /** False while the log is so busy that these additional commands would wait in it for too long. */
+  /**
+   * True if these additional commands fit in the log. They do not fit while the log is so busy that they would wait in
+   * it for too long.
+   */
   fitsInLog(call: CallDeadline, count: number, bytes: number, nowMs: TimeMs): boolean {
     const { window } = this.#tracker();
     // A new leader of an overloaded shard inherits a backlog, which its window would mistake for the base delay.
     if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
     if (!window.hasCapacity(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
-    // the shard can overtake those that have filled it.
+    // this shard can overtake the shards that have filled the log.
     return this.#ports.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
   }
 
@@ -409,8 +416,9 @@ export class Replica
 
   /**
    * True if proposals are exempt from the log's admission control. The masters' own shard is exempt, because it must
-   * work under any load. So is a shard without a leader, because the core drops its proposals immediately. A leadership
-   * transfer is no exemption: proposals then wait for the new leader, and a whole backlog would enter its log together.
+   * work under any load. A shard without a leader is exempt too, because the core drops its proposals immediately. A
+   * shard is not exempt during a leadership transfer: proposals then wait for the new leader, and a whole backlog would
+   * enter the new leader's log together.
    */
   #needsNoWindow(nowMs: TimeMs): boolean {
     return this.shardId === 0 || (this.raft.leaderId === 0 && !this.raft.isChangingLeader(nowMs));
@@ -493,7 +501,8 @@ export class Replica
   /**
    * True if the request must be rejected because the state machine is damaged or stalled. During a stall only remote
    * callers are rejected, because they can try another host. Callers in this process wait, because the stall may end.
-   * Entries that never reach the state machine are accepted even if its data is damaged, unless it has halted.
+   * Entries that never reach the state machine are accepted even if its data is damaged, unless the state machine has
+   * halted.
    */
   #isTurnedAway({ isRemote }: RequestState, type: EntryType = EntryType.Application): boolean {
     if (this.yields) return type === EntryType.Application || this.rsm.isHalted === true;
@@ -501,8 +510,9 @@ export class Replica
   }
 
   /**
-   * Fails the reads that wait for entries which this replica cannot get because its disk or log is full, so that their
-   * callers try another replica immediately. Reads that need only the entries it already has continue.
+   * If this replica cannot get entries because its disk or log is full, fails the reads that wait for those entries.
+   * Their callers then try another replica immediately. A read continues if the replica already has all the entries
+   * that the read needs.
    */
   #refuseStuckReads(): void {
     const { capacity, handovers } = this.#ports;
@@ -609,8 +619,8 @@ export class Replica
   }
 
   /**
-   * Reports the duration of `apply` to the overload meter, as time that application code spent on this host's calls. It
-   * counts only while the replica has pending proposals of its own.
+   * Reports the duration of `apply` to the overload meter, as time that application code spent on this host's calls.
+   * The duration counts only while the replica has pending proposals of its own.
    */
   chargeApply(tookMs: number): void {
     if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
@@ -628,7 +638,7 @@ export class Replica
     this.#requests?.proposals.refuse(sequence, code);
   }
 
-  /** Logs that the state machine's data is damaged, and schedules the replica, which makes apply-watch.ts check it. */
+  /** Logs that the state machine's data is damaged, and schedules the replica so that apply-watch.ts checks it. */
   onDamaged(): void {
     const { shardId, replicaId, rsm } = this;
     this.#ports.logger.error({ shardId, replicaId, damage: rsm.damage?.what }, "the data of the replica is damaged");
@@ -839,8 +849,8 @@ const FORWARDING_MS = 1_000;
 
 /**
  * Finds the host for each message of a replica. A message that only tells a follower the commit index may be delayed
- * until the next message to that host, which saves a system call and a pass of the engine on both hosts. It is not
- * delayed while followers are forwarding proposals, because their callers wait for the commit index.
+ * until the next message to that host, which saves a system call and a pass of the engine on both hosts. Such a message
+ * is not delayed while followers are forwarding proposals, because their callers wait for the commit index.
  */
 class Routes {
   readonly #send: ReplicaPorts["send"];
@@ -853,7 +863,9 @@ class Routes {
     this.#send = send;
   }
 
-  /** Remembers the host of a sender whose current host the membership does not list, so that replies can reach it. */
+  /**
+   * If the membership does not list the sender's current host, remembers that host, so that replies reach the sender.
+   */
   learn(membership: Membership, { type, from: peer, lineage }: Message, hostId: Target, nowMs: TimeMs): void {
     if (type === MessageType.Propose) this.#forwardedMs = nowMs;
     else if (this.#forwardedMs !== undefined && nowMs - this.#forwardedMs > FORWARDING_MS)
@@ -865,8 +877,8 @@ class Routes {
 
   send(membership: Membership, messages: readonly Message[]): void {
     for (const message of messages) {
-      // A joining replica replays memberships from before a recovery from a lost quorum, which may have moved the
-      // leader to another host. If the membership is that old, prefer the host from which the peer's messages came.
+      // A joining replica replays memberships from before a recovery from a lost quorum. The recovery may have moved
+      // the leader to another host. So with such an old membership, prefer the host that sent the peer's messages.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
       const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
       const isNotice = message.type === MessageType.Replicate && message.blocks.length === 0;

@@ -1,7 +1,7 @@
 /**
- * The hosts that share shards with this one; reports when one of them was restarted, or replaced by another host.
- * Invariant: a host is remembered only as long as a member's target refers to it, so that unknown hosts cannot fill the
- * memory.
+ * Tracks the hosts that share shards with this host, and reports when one of them was restarted or replaced by another
+ * host. Invariant: a host is remembered only as long as a member's target refers to it, so that unknown hosts cannot
+ * fill the memory.
  */
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import { PULSE_GROUPS } from "../../../shared/raft/pulse.js";
@@ -15,7 +15,9 @@ import { QuiescedShardSet } from "./quiesced-shards.js";
 /** An empty membership, which `HostWatch` uses for a replica that does not take part in its shard. */
 export const EMPTY_MEMBERSHIP = emptyMembership();
 
-/** The part of a replica that `HostWatch` needs to monitor hosts on its behalf while it is quiesced. */
+/**
+ * The part of a replica that `HostWatch` needs to monitor hosts on the replica's behalf while the replica is quiesced.
+ */
 export interface WatchedReplica extends ReplicaKey {
   readonly config: { readonly quiesce: boolean };
   readonly raft: RaftCore;
@@ -28,12 +30,12 @@ export interface WatchedReplica extends ReplicaKey {
 
 /** One period in which a replica is quiesced. */
 export interface QuiescedPeriod {
-  /**
-   * Where the replica is registered, so that it can be removed there when it wakes. `hosts` are the `KnownHost` records
-   * that list it in their `led` or `followed` set. `links` are the targets of the members that were silent when the
-   * shard quiesced.
-   */
+  /** The hosts that list the replica in their `led` or `followed` set. It is removed from these sets when it wakes. */
   hosts: readonly KnownHost[];
+  /**
+   * The targets of the members that were silent when the shard quiesced. The replica is registered with these targets,
+   * and is removed from them when it wakes.
+   */
   links: readonly MemberTarget[];
   /** Time at which packing.ts first saw the replica quiesced. */
   seenMs: TimeMs | undefined;
@@ -55,8 +57,9 @@ export class HostWatchState {
 /** A target (a host id or address) at which other members of this host's shards run. */
 export interface MemberTarget {
   readonly target: Target;
-  /** Number of replicas here with a member at the target, and how many of these may quiesce. */
+  /** Number of replicas on this host whose shard has a member at the target. */
   members: number;
+  /** How many of the replicas counted in `members` may quiesce. */
   wanting: number;
   host: KnownHost | undefined;
   /** The leaders on this host that quiesced while their member at the target was silent. */
@@ -64,8 +67,8 @@ export interface MemberTarget {
 }
 
 /**
- * Another host that has members of this host's shards: when it was last heard, and the quiesced shards that the two
- * hosts share.
+ * The record of another host that has members of this host's shards. It holds the time at which that host was last
+ * heard, and the quiesced shards that the two hosts share.
  */
 export class KnownHost {
   readonly hostId: HostId;
@@ -76,28 +79,26 @@ export class KnownHost {
   /** Time at which the host's last restart was noticed. */
   restartedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
-   * True if that host sends digests (periodic summaries of its quiesced shards), so the two hosts can monitor each
+   * True if the other host sends digests (periodic summaries of its quiesced shards), so the two hosts can monitor each
    * other.
    */
   pulsing = false;
   silent = false;
-  /** Sequence number of the last digest of quiesced shards that was sent to that host. */
+  /** Sequence number of the last digest (a summary of the quiesced shards) that was sent to the other host. */
   notified = 0;
-  /**
-   * The quiesced shards that the two hosts share. Those in `led` have their leader on this host, and those in
-   * `followed` have it on that host.
-   */
+  /** The quiesced shards that the two hosts share and whose leader is on this host. */
   readonly led = new QuiescedShardSet<WatchedReplica>();
+  /** The quiesced shards that the two hosts share and whose leader is on the other host. */
   readonly followed = new QuiescedShardSet<WatchedReplica>();
   /**
-   * That host periodically sends a digest of the quiesced shards that it leads, with hashes for each group of shards.
-   * For each group, this is the last time at which the hashes matched this host's own list, `followed`.
+   * For each group of shards, the last time at which the other host's hashes matched this host's own list, `followed`.
+   * The other host periodically sends these hashes, in a digest of the quiesced shards that it leads.
    */
   readonly rightMs = new Float64Array(PULSE_GROUPS).fill(Number.NEGATIVE_INFINITY);
 
   /**
-   * True if a replica here that may quiesce has a member on that host. That host then gets periodic digests of the
-   * quiesced shards.
+   * True if some replica on this host may quiesce and has a member on the other host. The other host then gets periodic
+   * digests of the quiesced shards.
    */
   get wanted(): boolean {
     for (const { wanting } of this.links) if (wanting > 0) return true;

@@ -4,8 +4,8 @@
  * hosts share (quiesced-shards.ts).
  *
  * Invariants:
- * - A leader quiesces only if one of two things holds for every member. Either its host is alive and sends pulses
- *   (periodic liveness messages, see `HostWatch`), or both the member and its host are silent.
+ * - A leader quiesces only if one of two things holds for every member. Either the member's host is alive and sends
+ *   pulses (periodic liveness messages, see `HostWatch`), or both the member and its host are silent.
  * - A quiesced follower is in the rows kept for its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn (turn.ts) and every heartbeat.
  */
@@ -29,8 +29,8 @@ import { digestGroupOf } from "./quiesced-shards.js";
 const PULSES_PER_TIMEOUT = 5;
 const NO_SUMS = new Uint32Array(2 * PULSE_GROUPS);
 /**
- * Hosts monitor each other with pulses, which are periodic liveness messages. If this host gets a pulse from a host to
- * which it sends none, it answers with this message. The message says that this host is alive, and knows of no quiesced
+ * Hosts monitor each other with pulses, which are periodic liveness messages. This message is the answer to a pulse
+ * from a host to which this host sends no pulses. The message says that this host is alive, and knows of no quiesced
  * shard that the two hosts share.
  */
 const UNWATCHED: HostPulse = { kind: "stale", rows: [] };
@@ -42,22 +42,22 @@ interface Wake {
 }
 
 /**
- * Hosts that share shards send each other a pulse every fifth of an election timeout. A pulse is a sign of life, with a
- * digest of the quiesced shards that the sender leads and that have a member on the receiver. These events wake
- * quiesced shards:
- * - silence: nothing arrived from a host for an election timeout. Shards that it leads hold an election; shards led
+ * Hosts that share shards send each other a pulse every fifth of an election timeout. A pulse is a sign of life, and
+ * carries a digest of quiesced shards: those that the sender leads and that have a member on the receiver. The
+ * following events wake quiesced shards:
+ * - silence: nothing arrived from a host for an election timeout. Shards led by that host hold an election; shards led
  *   here send heartbeats.
  * - restart: a host has a new incarnation, or another host has taken its place. Same effect as silence, but without the
  *   wait.
  * - difference: the digest does not match the receiver's quiesced shards. The two hosts exchange the records of the
  *   shards that differ, and only those shards wake.
- * - return: a host is back, and shards here quiesced without it.
+ * - return: a host is back, and shards on this host quiesced while it was away.
  *
  * A host that sends no pulses of its own answers those that it receives (`UNWATCHED`). Otherwise nobody would notice a
  * member that has yet to start, or that does not know the other members yet.
  *
- * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wakes are queued, and each pass of
- * the engine handles a limited number of them.
+ * A pulse costs the same for any number of shards, and an idle shard costs nothing. Wake-ups are queued, and each pass
+ * of the engine handles a limited number of them.
  */
 export class HostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
@@ -70,8 +70,9 @@ export class HostWatch {
   #wakes: Wake[] = [];
   #sequence = 0;
   #pulsedMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Shortest and longest election timeout of all replicas that ever ran here. */
+  /** The shortest election timeout of all replicas that ever ran here with quiescence allowed. */
   #shortestTimeoutMs = Number.POSITIVE_INFINITY;
+  /** The longest election timeout of all replicas that ever ran here. */
   #longestTimeoutMs = 0;
   #quiescedCount = 0;
   #answered = false;
@@ -142,7 +143,8 @@ export class HostWatch {
    * that may wake the replica.
    *
    * For a follower, the contact with its leader is the last time at which the leader's host confirmed that the shard is
-   * still quiesced. It does so with a pulse whose digest matches this host's records (see `HostWatch`).
+   * still quiesced. The leader's host confirms this with a pulse whose digest matches this host's records (see
+   * `HostWatch`).
    */
   inform(replica: WatchedReplica): void {
     const { raft, watched, shardId } = replica;
@@ -309,8 +311,8 @@ export class HostWatch {
   }
 
   /**
-   * Wakes the shards that quiesced while `host` was silent: their member there may lack entries, or may have lost its
-   * data.
+   * Wakes the shards that quiesced while `host` was silent: their member on that host may lack entries, or may have
+   * lost its data.
    */
   #wakeLeft(host: KnownHost): void {
     for (const link of host.links) for (const replica of link.left) this.#wake(replica, false);

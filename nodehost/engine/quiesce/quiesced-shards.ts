@@ -1,7 +1,7 @@
 /**
  * The set of quiesced shards that two hosts share, one record (`QuiescentShardRow`) per shard, with a digest that is
  * cheap to maintain. The shards are hashed into groups, and the digest has two sums per group. The hashes of a record
- * are added when its shard quiesces and subtracted when it wakes. If the sums of two sets are equal so are the sets,
+ * are added when its shard quiesces and subtracted when it wakes. If two sets have equal sums, the sets are equal,
  * except with a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
@@ -33,7 +33,8 @@ function sameRow(a: QuiescentShardRow, b: QuiescentShardRow): boolean {
 }
 
 /**
- * The record of a quiesced shard, its replica (`owner`), and the sequence number of the first digest that covers it.
+ * The record (`row`) of a quiesced shard, with its replica (`owner`). `since` is the sequence number of the first
+ * digest that covers the shard.
  */
 interface Held<T> {
   readonly row: QuiescentShardRow;
@@ -103,10 +104,10 @@ export class QuiescedShardSet<T> {
   }
 
   /**
-   * Returns the replicas (owners) whose records in this set are missing from the other host's list `rows`, or have
-   * another term, leader or member there. That list is the reply to the digest numbered `sequence`, and has only the
-   * groups in the bit mask `groups`. So shards in other groups are ignored, and so are shards that quiesced after that
-   * digest.
+   * Compares this set with the other host's list `rows`. Returns the replicas (owners) whose records are missing from
+   * `rows`, or have another term, leader or member in `rows`. The list is the reply to the digest numbered `sequence`,
+   * and has only the groups in the bit mask `groups`. So shards in other groups are ignored, and so are shards that
+   * quiesced after that digest.
    */
   missingFrom(rows: readonly QuiescentShardRow[], groups: number, sequence: number): T[] {
     const theirs = new Map(rows.map((row) => [row.shardId, row]));

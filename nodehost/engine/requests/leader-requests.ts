@@ -1,7 +1,7 @@
 /**
- * Open requests of one replica that only a leader can serve, and whose result the core reports: leadership transfers
- * and promotions. They are queued until the replica's next `step`, so that they follow all earlier requests. The caller
- * must enforce their deadlines.
+ * Tracks one replica's open requests for leadership transfers and promotions. Only a leader can serve these requests,
+ * and the core reports their results. They are queued until the replica's next `step`, so that they follow all earlier
+ * requests. The caller must enforce their deadlines.
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -38,7 +38,8 @@ export class LeaderRequests {
   }
 
   /**
-   * Queues the promotion of a non-voting member. Once begun, it continues even if the request times out or is canceled.
+   * Queues the promotion of a non-voting member. Once begun, the promotion continues even if the request times out or
+   * is canceled.
    */
   promote(request: RequestState, member: ReplicaId, policy: PromotionPolicy): OpError | undefined {
     if (this.#promotions.has(member)) return busyError(member);

@@ -1,6 +1,6 @@
 /**
- * Reads a shard's log through one of its replicas, for audits and to feed other systems. The result contains all
- * entries that are committed and durable on this replica, unchanged. Entries are not kept for readers: after a
+ * Reads a shard's log through one of its replicas, for audits and to feed other systems. The result contains,
+ * unchanged, all entries that are committed and durable on this replica. Entries are not kept for readers: after a
  * compaction the result says where the log begins.
  */
 
@@ -42,7 +42,7 @@ export interface QueriedReplica {
   readonly raft: Pick<RaftCore, "status">;
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT, which names the invalid value. */
+/** Throws DL_ERR_INVALID_ARGUMENT if the range is invalid. The error names the invalid value. */
 export function checkRange({ firstIndex, lastIndex, maxBytes }: LogRange): void {
   const bad = (what: string): never => {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);

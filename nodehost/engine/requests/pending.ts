@@ -14,7 +14,7 @@ import { type RequestCode, type RequestResult, type RequestState, timeoutError }
 
 /**
  * A callback for commands that were not appended to the log: `count` commands of `request`, from the number `sequence`
- * on. It returns true if it keeps them to submit them again, and false if they must fail.
+ * on. The callback returns true if it keeps the commands to submit them again, and false if they must fail.
  */
 type Keep = (request: RequestState, sequence: number, count: number) => boolean;
 
@@ -27,14 +27,12 @@ export class PendingProposals {
   #firstSequence: number;
   #nextSequence: number;
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
-  /**
-   * Only commands with a lower sequence number than this can belong to a request that asked for a commit notification.
-   */
+  /** If a request asked for a commit notification, all its commands have sequence numbers below this number. */
   #notifyBefore = 0;
   /**
-   * Sequence number of the last applied command among the requests that wait through a leadership transfer
-   * (`awaitsTransfer`). An earlier command must not be submitted again after a leadership transfer, because it would be
-   * applied out of order.
+   * Sequence number of the last applied command whose request has `awaitsTransfer`, which means that the request keeps
+   * waiting during a leadership transfer. An earlier command must not be submitted again after a leadership transfer,
+   * because it would be applied out of order.
    */
   lastOrdered = 0;
 
@@ -98,7 +96,7 @@ export class PendingProposals {
   /** Fails commands that were certainly not appended, unless `keep` retains them to be submitted again. */
   drop(firstSequence: number, count: number, error: OpError, keep?: Keep): void {
     const commands = new Map<RequestState, { readonly sequence: number; count: number }>();
-    // The range may begin long before the first open command. Only check those that can be open.
+    // The range may begin long before the first open command. Check only the commands that can be open.
     const end = Math.min(firstSequence + count, this.#nextSequence);
     for (let sequence = Math.max(firstSequence, this.#firstSequence); sequence < end; sequence++) {
       const request = this.#take(sequence);
@@ -252,7 +250,8 @@ export class PendingReads {
   }
 
   /**
-   * Puts all queued reads into one batch. Returns the sequence number for its ReadIndex key, 0 if there are no reads.
+   * Puts all queued reads into one batch. Returns the sequence number for the batch's ReadIndex key, or 0 if there are
+   * no reads.
    */
   takeBatch(nowMs: TimeMs): number {
     if (this.#queue.length === 0) return 0;
@@ -273,7 +272,7 @@ export class PendingReads {
   }
 
   /**
-   * Fails the reads of the batch. If `isLeaderChange` is true, the reads that wait through a leadership transfer
+   * Fails the reads of the batch. If `isLeaderChange` is true, the reads that keep waiting during a leadership transfer
    * (`awaitsTransfer`) are queued again instead.
    */
   drop(sequence: number, error: OpError, isLeaderChange = false): void {

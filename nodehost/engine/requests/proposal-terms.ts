@@ -53,8 +53,8 @@ export class ProposalTerms {
   }
 
   /**
-   * Must be called when an entry of `term` was applied. Returns the proposals of earlier terms. Those of them that have
-   * not been applied by now are lost.
+   * Must be called when an entry of `term` was applied. Returns the proposals of earlier terms. Any such proposal that
+   * has not been applied by now is lost.
    */
   applied(term: Term): LostProposalRange | undefined {
     const firstSequence = this.#from;
