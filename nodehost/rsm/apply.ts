@@ -1,18 +1,19 @@
 /**
- * Applies committed entries to the state machine within a time budget: one by one if it is of the kind "memory" and has
- * no `updateBatch`, and otherwise in batches. Entries that an on-disk state machine already contains only update
- * membership and sessions.
+ * Applies committed entries to the state machine within a time budget. A state machine of the kind "memory" that has no
+ * `updateBatch` gets the entries one by one, and all others get them in batches. If an on-disk state machine already
+ * contains an entry, that entry updates only the membership and the sessions.
  *
  * Invariants:
- * - The sink gets results in log order, after `applied` covers them, and only for entries that this incarnation of this
- *   replica has proposed.
- * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are given to it again.
+ * - The sink gets results in log order, after `applied` covers them, and only for entries proposed by this incarnation
+ *   of this replica.
+ * - Only a `partialUpdate` may stop before the end of a batch. The remaining entries are passed to `partialUpdate`
+ *   again.
  * - After an exception, an invalid result or a wrong block checksum, the MachineFailure is permanent and nothing more
  *   is applied.
  * - Results are checked on every replica, not only where a caller waits, so that a broken state machine fails in the
  *   same way on all replicas.
- * - A full disk does not fail an on-disk state machine, which is reopened instead (MachineLost). Its memory may hold
- *   part of the batch, but its data on disk is intact.
+ * - A full disk does not fail an on-disk state machine. That state machine is reopened instead (MachineLost). Its
+ *   memory may hold part of the batch, but its data on disk is intact.
  * - If an update finds damaged data, the on-disk state machine is only halted: its replica still stores entries and
  *   votes.
  */
@@ -40,7 +41,7 @@ import { MachineFailure, MachineLost, type RsmOptions } from "./types.js";
 
 const BATCH_ENTRIES_MAX = 256;
 const BATCH_BYTES_MAX = 1024 * 1024;
-/** A prefetch decodes all its entries without yielding, so their size is limited. */
+/** A prefetch decodes all its entries without yielding, so this constant limits their total size. */
 const PREFETCH_BYTES_MAX = 128 * 1024;
 /** Weight of the newest batch in the moving average of the cost per entry. */
 const COST_WEIGHT = 0.3;
@@ -67,15 +68,15 @@ export class Applier {
   #updating: Promise<void> | undefined;
   /** The last entry of the newest asynchronous batch. */
   #batchEnd: Index = 0;
-  /** The last entry whose records an on-disk state machine was asked to prefetch. */
+  /** An on-disk state machine was asked to prefetch the records for the entries up to this index. */
   #prefetched: Index = 0;
   #stopped = false;
-  /** Estimated cost of one entry, to cut batches that would exceed the budget. */
+  /** Estimated cost of one entry, used to shorten batches that would exceed the time budget. */
   #entryCostMs = 0;
 
   /**
-   * `halts` is called when an update finds damaged data. It returns true to halt the state machine, and false to fail
-   * it.
+   * `halts` is called when an update finds damaged data. The callback returns true to halt the state machine, and false
+   * to fail the state machine.
    */
   constructor(options: RsmOptions, halts: (damage: OpError) => boolean) {
     this.#halts = halts;
@@ -109,7 +110,7 @@ export class Applier {
     return this.#failure;
   }
 
-  /** The update in flight of an asynchronous state machine. Rejects with MachineFailure. */
+  /** An asynchronous state machine's in-flight update. Rejects with MachineFailure. */
   get updating(): Promise<void> | undefined {
     return this.#updating;
   }
@@ -138,8 +139,8 @@ export class Applier {
   }
 
   /**
-   * Halts the state machine if the error reports damaged data and the replica can continue without it. Returns true if
-   * it has halted the state machine.
+   * Halts the state machine if the error reports damaged data and the replica can continue without the state machine.
+   * Returns true if the state machine was halted.
    */
   haltsFor(error: unknown): boolean {
     if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
@@ -271,7 +272,7 @@ export class Applier {
   }
 
   /**
-   * Takes consecutive application entries that are likely to fit into the budget, at least one.
+   * Takes consecutive application entries that are likely to fit into the time budget. It takes at least one entry.
    *
    * A batch must have the same effect as applying its entries one by one, because replicas cut their batches
    * differently. With an in-memory state machine, a large result can evict the session of the next entry, so an entry
@@ -353,11 +354,11 @@ export class Applier {
       const entry = defined(entries[i], "an entry per result");
       const result = defined(results[i], "a result per entry");
       if (entry.session !== undefined) {
-        // `begin` has run only for the first entry. Later ones wait until now: a partial update may not apply them.
+        // `begin` ran only for the first entry. For the others it runs now: a partial update might not apply them.
         if (i > 0) this.sessions.begin(entry.session, entry.index);
         this.sessions.record(entry.session, result);
       }
-      // Results of a partial update need no copy: only built-in state machines have one, and they never reuse a result.
+      // Only built-in state machines have `partialUpdate`. They never reuse a result, so no copy is needed for them.
       if (this.#isOwn(entry)) sink.onResult(entry.key.sequence, entry.index, isPartial ? result : copyResult(result));
     }
   }
@@ -368,7 +369,7 @@ export class Applier {
 
   /**
    * Applies a no-op, metadata or config change entry. The state machine does not see these entries. But at a no-op that
-   * `markState` has appended, its state is hashed, so that replicas can be compared (state-checks.ts).
+   * `markState` has appended, the state machine's state is hashed, so that replicas can be compared (state-checks.ts).
    */
   #applyInternal(entry: Entry): Promise<void> | undefined {
     this.#queue.take();
@@ -388,7 +389,10 @@ export class Applier {
     return undefined;
   }
 
-  /** Advances past an entry without effect. If this replica proposed it as a barrier, reports it as applied. */
+  /**
+   * Advances past an entry that has no effect. If this replica proposed the entry as a barrier, reports the entry as
+   * applied.
+   */
   #skip(entry: Entry): void {
     this.#advance(entry);
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
@@ -403,15 +407,15 @@ export class Applier {
   }
 
   /**
-   * Hashes the state at a no-op entry that `markState` has appended to compare replicas. Skips that if an on-disk state
-   * machine is already past the entry, because it then has the state of a later index.
+   * Hashes the state at a no-op entry that `markState` has appended to compare replicas. Computes no hash if an on-disk
+   * state machine is already past the entry, because the state machine then has the state of a later index.
    */
   #hashAtMark(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: it would fail on every replica, and stop the shard.
     const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));
     try {
-      // Urgent, because later entries wait for it.
+      // The hash is urgent, because later entries wait for it.
       const hash = this.hash("urgent");
       if (isThenable(hash)) return Promise.resolve(hash).then((late) => this.checks.note(index, late), unhashed);
       this.checks.note(index, hash);
@@ -428,7 +432,7 @@ export class Applier {
 }
 
 /**
- * Turns a synchronous exception into a rejection, because the check whether an error means a full disk is asynchronous.
+ * Turns a synchronous exception into a rejection, because `isDiskFullError`, which examines the error, is asynchronous.
  */
 function attempt<T>(call: () => T): T | Promise<never> {
   try {

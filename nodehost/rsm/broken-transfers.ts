@@ -1,6 +1,6 @@
 /**
  * Remembers the partial file of a broken snapshot transfer, one per replica, so that the next transfer can continue it.
- * This does not survive a restart, because a starting host removes unfinished files.
+ * A partial file does not survive a restart, because a starting host removes unfinished files.
  *
  * Invariant: a directory is either kept here or used by one transfer. A partial file that cannot be continued is
  * removed.
@@ -43,7 +43,8 @@ export class BrokenTransfers {
   }
 
   /**
-   * Keeps the partial file and returns true if the error is a lost connection and the same file can be requested again.
+   * If the error is a lost connection and the same file can be requested again, keeps the partial file and returns
+   * true.
    */
   keep(replica: string, broken: BrokenTransfer, error: unknown): boolean {
     const isBroken = isOpError(error) && error.code === "DL_ERR_UNREACHABLE";
@@ -61,7 +62,9 @@ export class BrokenTransfers {
   }
 }
 
-/** True for the same file of the same sender. Checksums verify later that the bytes are the same. */
+/**
+ * True if `a` and `b` describe the same file from the same sender. Checksums verify later that the bytes are the same.
+ */
 function isSame(a: SnapshotMeta, b: SnapshotMeta): boolean {
   return a.replicaId === b.replicaId && a.index === b.index && a.term === b.term && a.sizeBytes === b.sizeBytes;
 }

@@ -10,7 +10,7 @@ const METHODS = {
 } as const;
 /**
  * The kinds of state machine, ordered so that each kind has all the methods of the kinds after it. So the first kind
- * whose methods a state machine has is the most specific one.
+ * that matches a state machine's methods is the most specific match.
  */
 const KINDS_BY_METHODS = ["onDisk", "concurrent", "memory"] as const;
 
@@ -20,9 +20,9 @@ export function missingMethods(kind: StateMachineWithKind["kind"], machine: unkn
 }
 
 /**
- * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if it cannot even start. For any
- * other mismatch it only returns a warning. Such a state machine runs until the missing method is needed, and some
- * programs never need it.
+ * Checks that a state machine has the methods of its kind. Throws DL_ERR_APP_INVALID if the state machine cannot even
+ * start. Any other mismatch only returns a warning: the state machine runs until the missing method is needed, and some
+ * programs never need that method.
  */
 export function checkStateMachineMethods({ kind, machine }: StateMachineWithKind): string | undefined {
   const missing = missingMethods(kind, machine).filter(

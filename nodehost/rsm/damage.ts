@@ -6,7 +6,10 @@
  */
 import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 
-/** Longer messages are truncated, because the message is sent whenever the replica is reported to the masters. */
+/**
+ * A damage message is truncated to this length, because the message is sent whenever the replica is reported to the
+ * masters.
+ */
 const TEXT_LENGTH_MAX = 400;
 
 /** True for the error with which a state machine reports damaged data. */
@@ -36,8 +39,9 @@ export class Damage {
   }
 
   /**
-   * Returns the error for a caller whose read has found damaged data. That is the original `error` once the verdict
-   * is that no other voter is healthy. Otherwise it is a refusal, which sends the caller to another replica.
+   * Returns the error for a caller whose read has found damaged data. Once the verdict is "servesOn" (no other voter is
+   * healthy), the caller gets the original `error`. With any other verdict the caller gets a refusal, which sends the
+   * caller to another replica.
    */
   errorFor(error: OpError): OpError {
     return this.verdict === "servesOn" ? error : this.refusal();

@@ -3,7 +3,8 @@
  * a received snapshot.
  *
  * Invariants: at most one sync runs at a time. The payload of a received snapshot is removed only after the state
- * machine holds its state durably. Until then, the state machine is recovered from that file after a crash (P30).
+ * machine holds its state durably. Until then, the state machine is recovered from that payload after a crash (P30 in
+ * docs/internals/pitfalls.md).
  */
 import { OpError } from "../../shared/errors.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -44,7 +45,7 @@ export class OnDiskStateMachineManager {
     this.#progress.opened(index);
   }
 
-  /** Resolves when all entries given to the state machine before the call are durable in it. */
+  /** Resolves when the state machine has durably stored all entries that it was given before this call. */
   async sync(): Promise<void> {
     const wanted = this.#progress.machineIndex;
     while (!this.#progress.isDurable(wanted)) {
@@ -63,7 +64,7 @@ export class OnDiskStateMachineManager {
   }
 
   /**
-   * Makes the state machine hold the state of the recorded snapshot durably; afterwards `shrink` may be called to
+   * Ensures that the state machine durably holds the recorded snapshot's state. Afterwards `shrink` may be called to
    * remove the snapshot's payload. `source` is the snapshot's payload and is always read to its end, to verify its
    * checksums.
    */
@@ -83,7 +84,10 @@ export class OnDiskStateMachineManager {
     await this.sync();
   }
 
-  /** Removes the payload of the snapshot. Ignores errors: the file only stays large, and the next start tries again. */
+  /**
+   * Removes the payload of the snapshot. Ignores errors, because their only effect is that the file stays large, and
+   * the next start tries again.
+   */
   async shrink(meta: SnapshotMeta): Promise<void> {
     await this.#store.shrink(meta).catch(() => {});
   }

@@ -3,9 +3,9 @@
  * `open` returns against the log and the newest snapshot record.
  *
  * Invariants:
- * - An entry that the state machine contains is never given to it again (P31).
- * - A snapshot at index S is recorded only when every entry up to S that the state machine received is durable in it.
- *   So after any crash the state machine is not behind S.
+ * - An entry that the state machine contains is never given to it again (P31 in docs/internals/pitfalls.md).
+ * - A snapshot at index S is recorded only when the state machine has durably stored every entry up to S that it
+ *   received. So after any crash the state machine is not behind S.
  * - A state machine that is ahead of its log or behind its snapshot does not run.
  */
 import { OpError } from "../../shared/errors.js";
@@ -73,8 +73,8 @@ export class DiskProgress {
 
 /**
  * Checks the index that a state machine's `open` returned. DL_ERR_MACHINE_AHEAD and DL_ERR_MACHINE_BEHIND mean that the
- * state machine and the log do not belong together, so neither can be trusted. A state machine that is behind a
- * snapshot with a payload passes the check, because it is then recovered from that snapshot.
+ * state machine and the log do not belong together, so neither can be trusted. If the state machine is behind a
+ * snapshot that has a payload, the check passes, because the state machine is then recovered from that snapshot.
  */
 export function checkOpenedIndex(index: Index, found: LogAtOpen): void {
   const { last, snapshot } = found;

@@ -1,6 +1,6 @@
 /**
- * A 64-bit non-cryptographic hash as text, to compare memberships and error texts between replicas. Not for integrity
- * (that is CRC-32), and not for values that an attacker may choose.
+ * A 64-bit non-cryptographic hash as text, to compare memberships and error texts between replicas. Do not use it for
+ * integrity checks, which use CRC-32, or for values that an attacker may choose.
  */
 import { hex32, mix32 } from "../../shared/codec/mix.js";
 

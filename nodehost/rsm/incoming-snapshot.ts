@@ -92,11 +92,11 @@ export class IncomingSnapshot {
     this.#sizeBytes += chunk.length;
   }
 
-  /** Call it at the end of the stream. */
+  /** Must be called at the end of the stream. */
   async finish(): Promise<void> {
     const { parser, name } = this.#options;
     parser.end();
-    // No byte arrives for empty external files at the end, so they are created here.
+    // Empty external files at the end of the stream receive no bytes, so they are created here.
     while (this.#externalsDone < parser.files.length) {
       await this.#beginExternal();
       const missing = (this.#external?.sizeBytes ?? 0) - this.#file.sizeBytes;
@@ -110,7 +110,7 @@ export class IncomingSnapshot {
     return this.#file.close();
   }
 
-  /** Consumes the bytes of one external file and returns the remaining ones. */
+  /** Consumes the bytes of one external file and returns the remaining bytes. */
   async #takeExternal(bytes: Uint8Array, store: (part: Uint8Array) => Promise<void>): Promise<Uint8Array> {
     const { crc32, name, parser } = this.#options;
     if (this.#externalsDone === parser.files.length)

@@ -9,7 +9,7 @@
 /** A running task of a replica that can be aborted, such as saving or restoring a snapshot. */
 export interface Job {
   readonly signal: AbortSignal;
-  /** Asks the job to stop and waits until it has ended. Only the caller of `run` gets its result or error. */
+  /** Asks the job to stop and waits until it has ended. The job's result or error goes only to the caller of `run`. */
   abort(): Promise<void>;
 }
 
@@ -20,7 +20,7 @@ export class Jobs {
   #holds = 0;
   #free: PromiseWithRelease | undefined;
 
-  /** Runs `work` with a signal that aborts with the caller's signal or when the job is aborted. */
+  /** Runs `work` as a job. The job's signal aborts when the caller's `signal` aborts, or when the job is aborted. */
   async run<T>(signal: AbortSignal, work: (job: Job) => Promise<T>): Promise<T> {
     const controller = new AbortController();
     const forward = (): void => controller.abort(signal.reason);

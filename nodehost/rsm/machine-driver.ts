@@ -17,7 +17,7 @@ export const NEVER_ABORTED_SIGNAL: AbortSignal = new AbortController().signal;
 /**
  * Only the first `SMALL_CHUNKS_BYTES` of a snapshot are fed in tiny chunks. That is enough to split every kind of
  * field. With tiny chunks throughout, a state machine that writes each chunk to a file would take minutes. The size of
- * later chunks is a prime, so that they split records anywhere.
+ * later chunks, `LATER_CHUNK_BYTES`, is a prime, so that they split records anywhere.
  */
 const SMALL_CHUNKS_BYTES = 512;
 const LATER_CHUNK_BYTES = 1_021;
@@ -27,22 +27,22 @@ export interface KitDisk {
   /** Creates a new, empty directory. */
   place(): Promise<MachinePlace>;
   /**
-   * Copies a directory as a crash at this moment would leave it. Ideally the copy lacks all unsynced data, and at least
-   * it lacks the data that is only in the memory of the process. The state machine in the original directory stays open
-   * and is idle.
+   * Copies a directory as a crash at this moment would leave it. Ideally the copy omits all unsynced data. At a
+   * minimum, it omits the data that exists only in the process's memory. The state machine in the original directory
+   * stays open and is idle.
    */
   crash(place: MachinePlace): Promise<MachinePlace>;
   /** Needed for state machines that add files to their snapshots. */
   readonly files?: Files;
 }
 
-/** Data that a state machine saved: the bytes, and copies of the files that it added. */
+/** A snapshot that a state machine has saved: its bytes, and copies of the files that the state machine added to it. */
 export interface SavedTestSnapshot {
   readonly bytes: Uint8Array;
   readonly files: readonly SnapshotFileInfo[];
 }
 
-/** Copies the files that a state machine adds to a snapshot into a new directory on the test disk. */
+/** When a state machine adds files to a snapshot, this class copies them into a new directory on the test disk. */
 export class SavedFiles implements SnapshotFiles {
   readonly #disk: KitDisk;
   #collecting: Promise<{ readonly collector: FileCollector; readonly directory: string }> | undefined;
@@ -90,8 +90,8 @@ export class StateMachineTestDriver {
   #clockAheadMs: number | undefined;
 
   /**
-   * After each update, the command's buffer is overwritten with a filler byte that depends on `replicaId`. So state
-   * machines that wrongly keep a view of `cmd`, instead of a copy, diverge between replicas.
+   * After each update, the command's buffer is overwritten with a filler byte that depends on `replicaId`. So if a
+   * state machine wrongly keeps a view of `cmd` instead of a copy, its replicas diverge.
    */
   constructor(machine: StateMachineWithKind, commands: readonly Uint8Array[], replicaId: number) {
     this.machine = machine;

@@ -3,9 +3,10 @@
  * same log, so a refusal is decided here, when the entry is applied, not when it is proposed.
  *
  * Invariants:
- * - An accepted change sets `configChangeIndex` to its index. A "shrink", which makes one member the only voter, keeps
- *   that index and raises the lineage instead. A refused change changes nothing.
- * - A replica id is in at most one of `voters`, `nonVotings` and `witnesses`, and then not in `removed`.
+ * - An accepted change sets `configChangeIndex` to its index. A "shrink", which makes one member the only voter, leaves
+ *   `configChangeIndex` unchanged and raises the lineage instead. A refused change changes nothing.
+ * - A replica id is in at most one of `voters`, `nonVotings` and `witnesses`. An id that is in one of them is not in
+ *   `removed`.
  * - A witness stays a witness until it is removed.
  * - A shard that has voters keeps at least one.
  * - No two members have the same target. The initial members are checked when the shard is started.
@@ -29,7 +30,7 @@ import {
 
 /** The result of applying a membership change: the new membership, or the reason for a refusal. */
 export interface ConfigChangeOutcome {
-  /** The membership after the entry: the given object itself if the change was refused. */
+  /** The membership after the entry. If the change was refused, this is the same object that was passed in. */
   readonly membership: Membership;
   /** Why the change was refused; undefined if it was accepted. */
   readonly refusal: string | undefined;
@@ -68,8 +69,8 @@ export function applyConfigEntry(
 }
 
 /**
- * Returns a reason if the change can never be accepted, whatever is applied before it: a witness cannot become another
- * kind of member, nor the reverse. This lets a proposer refuse the change early.
+ * Returns a reason if the change can never be accepted, whatever is applied before it. A witness cannot become another
+ * kind of member, and no other member can become a witness. This lets a proposer refuse the change early.
  */
 export function witnessRoleChangeRefusal(
   m: Membership,
@@ -108,7 +109,8 @@ function refusalOf(m: Membership, change: ConfigChange): string | undefined {
 function removeRefusal(m: Membership, replicaId: ReplicaId): string | undefined {
   if (m.removed.has(replicaId)) return `replica ${replicaId} is removed already`;
   if (roleOf(m, replicaId) === undefined) return `replica ${replicaId} is not a member`;
-  // Witnesses and non-voting members cannot lead: without a voter the shard could never elect a leader again (P26).
+  // Witnesses and non-voting members cannot lead: without a voter the shard could never elect a leader again (P26 in
+  // docs/internals/pitfalls.md).
   if (m.voters.has(replicaId) && m.voters.size === 1) return `replica ${replicaId} is the only voter`;
   return undefined;
 }
@@ -124,8 +126,8 @@ function addRefusal(m: Membership, change: ConfigChange): string | undefined {
   const { kind, replicaId, target } = change;
   if (m.removed.has(replicaId)) return `replica ${replicaId} was removed; its id cannot be used again`;
   const role = roleOf(m, replicaId);
-  // A promotion keeps the member's target (its address), and ignores the target in the change. So that target needs no
-  // checks.
+  // A promotion keeps the member's target (its address), and ignores the target in the change. The target in the change
+  // therefore needs no checks.
   if (role === "nonVoting" && kind === "addVoter") return undefined;
   if (role !== undefined) return alreadyText(replicaId, role);
   const wanted = normalizedTarget(target);

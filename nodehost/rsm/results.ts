@@ -12,7 +12,7 @@ const SHOWN_CHARS_MAX = 60;
 
 /**
  * An error that a state machine has thrown at an entry other than the first of its batch. It carries the index of that
- * entry, so that the failure is not attributed to the first one.
+ * entry, so that the failure is not attributed to the batch's first entry.
  */
 export class EntryFailure extends Error {
   readonly index: Index;
@@ -89,7 +89,9 @@ export function copyIfBytes(value: unknown): unknown {
   return isBytes(value) ? copyBytes(value) : value;
 }
 
-/** Text of an error without its stack, which names files of this host and so differs between replicas. */
+/**
+ * Returns the text of an error without its stack. The stack names files of this host, and so differs between replicas.
+ */
 export function failureText(error: unknown): string {
   return isError(error) ? `${error.name}: ${error.message}` : String(error);
 }

@@ -7,8 +7,9 @@
  * Invariants:
  * - Entries are applied once, in index order, with one update at a time.
  * - `applied`, `membership` and the sessions change together, so that a snapshot has the membership and sessions of its
- *   index (P33, P36).
- * - A state machine of the kind "memory" is not updated during a save, and no kind is updated during a restore.
+ *   index (P33 and P36 in docs/internals/pitfalls.md).
+ * - A state machine of the kind "memory" is not updated during a save, and no state machine of any kind is updated
+ *   during a restore.
  * - The snapshot of an on-disk state machine is written only after the state machine is synced up to its index.
  * - Nothing runs after a MachineFailure. A state machine that is halted because of damaged data is neither read, saved
  *   nor synced.
@@ -176,7 +177,7 @@ export class Rsm implements ReplicaStateMachine {
     return voters.size > (voters.has(this.#options.replicaId) ? 1 : 0);
   }
 
-  /** Rethrows an error of the state machine. If the error reports damaged data, records that first. */
+  /** Rethrows an error of the state machine. If the error reports damaged data, first records the damage. */
   #rethrow(error: unknown): never {
     throw isDamage(error) ? this.noteDamage(error).errorFor(error) : error;
   }
@@ -207,7 +208,7 @@ export class Rsm implements ReplicaStateMachine {
     if (this.#restoring) throw new OpError("DL_ERR_SHARD_NOT_READY", "a snapshot is being restored");
     const { kind, machine } = this.#options.machine;
     const updating = this.#applier.updating;
-    // A state machine of the kind "memory" is not queried during an update: the query waits for its end.
+    // A state machine of the kind "memory" is not queried during an update: the query waits until the update ends.
     if (kind !== "memory" || updating === undefined) {
       this.queries += 1;
       try {
@@ -417,9 +418,9 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Wraps a snapshot sink so that a write yields to other work unless the current time slice has time left. It is not
-   * used for state machines of the kind "memory": their updates wait until the snapshot ends, so yielding would make
-   * them wait longer.
+   * Wraps a snapshot sink so that a write yields to other work once the current time slice is used up. The wrapper is
+   * not used for state machines of the kind "memory": their updates wait until the snapshot ends, so yielding would
+   * make them wait longer.
    */
   #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
     const { slicer } = this.#options;
@@ -439,7 +440,8 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /**
-   * Opens a snapshot stream, and resolves only when the stream is closed, so that `close` and `restore` wait for it.
+   * Opens a snapshot stream, and resolves only when the stream is closed, so that `close` and `restore` wait for the
+   * stream.
    */
   async #stream(machine: StreamableStateMachine, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
     this.#streaming = job;
@@ -532,7 +534,7 @@ export class Rsm implements ReplicaStateMachine {
     const stored = store.load(meta, onSessions);
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
-    // The restore has urgent priority, because the shard lacks this replica until it ends.
+    // The restore has urgent priority, because the shard lacks this replica until the restore ends.
     const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();

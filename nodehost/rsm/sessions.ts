@@ -1,22 +1,22 @@
 /**
  * The client sessions of one shard, which ensure that a retried proposal is applied only once. A client numbers its
  * proposals, and all retries of a proposal have the same number, its "series". The session table is part of the
- * replicated state, so it may depend only on the log entries and their order. That includes the order of last use,
- * which decides which sessions are evicted. Every snapshot contains the table.
+ * replicated state, so it may depend only on the log entries and their order. The same holds for the order in which the
+ * sessions were last used, which decides which sessions are evicted. Every snapshot contains the table.
  *
  * Invariants:
  * - A series of a session is applied at most once while the session exists, and never after the client acknowledged it.
- * - The number of sessions, of results per session, and of bytes of all results is bounded.
- * - No content of an entry makes a method throw.
+ * - The number of sessions, the number of results per session, and the total size of all results are bounded.
+ * - No method throws, whatever an entry contains.
  *
  * A new session starts with the index of its registration as the highest acknowledged series, so the first proposal has
- * the next number. A registration that arrives late, after its session was evicted, thus opens a session for which all
- * series used before are stale, and nothing is applied twice. Each proposal raises the series by one and takes a log
+ * the next number. A registration may arrive late, after its session was evicted. In the session that it then opens,
+ * all series used before are stale, so nothing is applied twice. Each proposal raises the series by one and takes a log
  * entry, so a series never exceeds the log's index.
  *
- * After a crash, an on-disk state machine does not apply again the entries that it already contains, so their results
- * are lost. For these state machines, only the set of applied series is replicated state. Results affect neither the
- * hash nor evictions, and when they exceed the byte limit, the oldest results are dropped.
+ * After a crash, an on-disk state machine does not reapply the entries that it already contains, so their results are
+ * lost. For these state machines, only the set of applied series is replicated state. Results affect neither the hash
+ * nor evictions, and when they exceed the byte limit, the oldest results are dropped.
  */
 
 import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/codec/bytes.js";
@@ -63,10 +63,16 @@ export interface SessionLimits {
   readonly resultsMayBeLost: boolean;
 }
 
-/** Measures how long sessions are unused. Ages are local to a replica: no entry, snapshot or hash depends on them. */
+/**
+ * Measures how long each session has been unused. Ages are local to a replica: no entry, snapshot or hash depends on
+ * them.
+ */
 export interface SessionAges {
   readonly size: number;
-  /** Makes every session one period older. A use, or the restore of a snapshot, resets its age to 0. */
+  /**
+   * Makes every session one period older. A session's age returns to 0 when the session is used or a snapshot is
+   * restored.
+   */
   age(): void;
   /** Client ids of at most `countMax` sessions that are older than `periods`, the oldest first. */
   olderThan(periods: number, countMax: number): string[];
@@ -83,7 +89,10 @@ const APPLY: SessionVerdict = { kind: "apply" };
 const FLAG_NEGATIVE = 1;
 const FLAG_DATA = 2;
 const FLAG_LOST = 4;
-/** When results exceed the byte limit, they are dropped down to this share of it, so that this happens rarely. */
+/**
+ * When results exceed the byte limit, results are dropped until they fill only this share of the limit, so that
+ * dropping is rarely needed.
+ */
 const KEPT_SHARE = 0.75;
 /** Encoded size of a session without results. */
 const SESSION_BYTES = 28;
@@ -168,12 +177,16 @@ export class SessionTable implements SessionAges {
     if (session === undefined) return;
     session.results.set(entry.seriesId, result === undefined ? undefined : copyOf(result));
     this.#bytes += result?.data?.length ?? 0;
-    // A client that never acknowledges results must not use unbounded memory, so treat its oldest one as acknowledged.
+    // A client that never acknowledges results must not use unbounded memory, so treat its oldest result as
+    // acknowledged.
     if (session.results.size > this.#limits.resultsMax) this.#respond(session, Math.min(...session.results.keys()));
     this.#evict();
   }
 
-  /** Encodes the whole table, least recently used session first (docs/internals/formats.md). Empty without sessions. */
+  /**
+   * Encodes the whole table, least recently used session first (docs/internals/formats.md). The result is empty if
+   * there are no sessions.
+   */
   encode(): Uint8Array {
     return this.#encode(true);
   }
@@ -237,7 +250,7 @@ export class SessionTable implements SessionAges {
     this.#sessions.set(session.clientId, session);
   }
 
-  /** Drops the results of the proposals numbered up to `series`, which the client has received. */
+  /** Drops the results of the proposals numbered up to `series`, because the client has received those results. */
   #respond(session: Session, series: number): void {
     if (series <= session.respondedTo) return;
     session.respondedTo = series;
@@ -283,7 +296,7 @@ function refused(code: SessionRefusal): SessionVerdict {
   return { kind: "refused", code };
 }
 
-/** Copies the data: the state machine may reuse its buffer, and callers may write into theirs. */
+/** Copies the data: the state machine may reuse its buffer, and callers may write into the buffers that they get. */
 function copyOf({ value, data }: Result): Result {
   return data === undefined ? { value } : { value, data: copyBytes(data) };
 }

@@ -32,7 +32,10 @@ export function uncompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
   throw new MalformedError("decompressed to another length than announced");
 }
 
-/** Entries of a block, compressed or not, within its clipped range. Throws MalformedError if it cannot be expanded. */
+/**
+ * Returns the entries within the block's clipped range, whether or not the block is compressed. Throws MalformedError
+ * if the block cannot be expanded.
+ */
 export function decompressedEntriesOf(block: EntryBlock): Generator<Entry> {
   return entriesOf(expandBlock(block, uncompress));
 }

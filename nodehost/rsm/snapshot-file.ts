@@ -1,7 +1,7 @@
 /**
  * A snapshot file that is written from front to back, and read in chunks. It is synced in the background while it is
- * written, so that at most UNSYNCED_BYTES_MAX are in the page cache: otherwise the fsync of the log would wait behind
- * the snapshot.
+ * written, so that at most UNSYNCED_BYTES_MAX are in the page cache: without that limit, the fsync of the log would
+ * wait behind the snapshot.
  *
  * Invariants: one sync at a time; `sync` covers everything written; after a failed sync every later call fails.
  */
