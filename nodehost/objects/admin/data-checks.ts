@@ -35,7 +35,7 @@ import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state
 import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
 import { type FindingCause, Findings, type Problem, type StoredItemRef } from "./findings.js";
 
-/** Identifies the collection, and its object, to which a stored row belongs. */
+/** Identifies a stored row's collection, and the object that owns the collection. */
 export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
   /** The type version that is assumed for rows which store no version themselves. */
   readonly baseVersion: number;
@@ -71,13 +71,19 @@ export class DataChecks {
   readonly checked = { objects: 0, rows: 0, work: 0 };
   /** The number of checked objects and rows for which a `migrate` was called. */
   readonly migrated = { objects: 0, rows: 0 };
-  /** The stored item for which application code was last called, to report it if that code hangs. */
+  /** The stored item for which application code was last called. If that code hangs, this item is reported. */
   current: StoredItemRef | undefined;
   readonly #definitions: ReadonlyMap<string, ObjectDefinition>;
   readonly #methods: ReadonlyMap<string, Methods>;
-  /** The completely built indexes of the current shard that the module would keep instead of rebuilding, by type. */
+  /**
+   * For each type, the current shard's indexes that are completely built and that the module would keep instead of
+   * rebuilding.
+   */
   readonly keptIndexes = new Map<string, readonly StoredIndex[]>();
-  /** The first version older than the module's that was seen among a type's states, or among a collection's rows. */
+  /**
+   * For each type's states, and for each collection's rows: the first old version that was seen. A version is old if it
+   * is lower than the module's version.
+   */
   readonly #firstVersions = new Map<string, number>();
   readonly #now: () => number;
 
@@ -145,8 +151,8 @@ export class DataChecks {
       if (!isDeepStrictEqual(convert(old, from, to), value)) this.#warn(place, "unstable");
       else if (!isDeepStrictEqual(convert(value, to, to + 1), value)) this.#warn(place, "repeated");
       // The migration has dropped data, which may be intended. To find out, migrate `old` again as if it had the
-      // current version. A `migrate` with one step per version, or one that checks `from`, then leaves it unchanged. If
-      // `migrate` drops the data even then, it ignores the version.
+      // current version. A `migrate` with one step per version, or one that checks `from`, then leaves `old` as it is.
+      // If `migrate` drops the data even then, it ignores the version.
       else if (drops(old, value) && isDeepStrictEqual(convert(old, to, to + 1), value)) this.#warn(place, "drops");
     } catch {
       // Ignore an error in these extra runs. A `migrate` that throws corrupts nothing, and the error is reported when
@@ -222,8 +228,8 @@ export class DataChecks {
   }
 
   /**
-   * Checks a stored effect. Invalid arguments are only a warning, because hosts do not validate them again when the
-   * effect runs. They validate them only in `start`, and store what the schemas return.
+   * Checks a stored effect. Invalid arguments are only a warning, because hosts do not validate the arguments again
+   * when the effect runs. Hosts validate them only in `start`, and store what the schemas return.
    */
   #effect(place: StoredItemRef, task: EffectTask, definition: ObjectDefinition | undefined): void {
     const { effects = {} } = definition ?? {};
@@ -271,7 +277,10 @@ function drops(old: unknown, next: unknown): boolean {
   return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
 }
 
-/** False for empty values, such as the "" that a `migrate` produces with `old.name ?? ""` if the field is missing. */
+/**
+ * True unless the value is empty. An example of an empty value is the "" that a `migrate` produces with `old.name ??
+ * ""` if `old` has no field `name`.
+ */
 function isFilled(value: unknown): boolean {
   if (Array.isArray(value) || isPlain(value)) return Object.keys(value).length > 0;
   return Boolean(value) && Object(value).size !== 0;

@@ -1,7 +1,7 @@
 /**
  * Collects one page of the change feed. The change log's items only say what has changed, so the page gets the current
- * values of whatever they refer to. These are followed by the next objects of the initial listing, which gives a new
- * reader the existing objects.
+ * values of whatever the items refer to. After these values come the next objects of the initial listing. That listing
+ * gives a new reader the existing objects.
  *
  * Invariants: a page is built in one synchronous step, so all its values belong to one log index. Each page makes
  * progress. An item is delivered even if the listing has not reached its object, because a reader that has gone back to
@@ -37,8 +37,8 @@ import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from 
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
 export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
 /**
- * An object's "parts" are its collections and its timers. A collection's part name is its own name. This is the part
- * name of the timers; no collection can have it.
+ * The part name of an object's timers. An object's "parts" are its collections and its timers. A collection's part name
+ * is the collection's name, and no collection can have the name that the timers use.
  */
 const TIMERS = "";
 const SCANNED_KEYS = 256;
@@ -77,10 +77,10 @@ export class FeedPage {
   }
 
   /**
-   * Adds as many items of the reader's backlog as fit. The backlog consists of the change log's items that a lagging
-   * reader has scanned ahead, without their values. Returns how far the delivery got, or undefined if the backlog is
-   * now delivered completely. `count` is the number of whole items, and `afterKey` is the position within the next
-   * item.
+   * Adds as many items of the reader's backlog as fit. A lagging reader scans ahead in the change log, and collects
+   * items without their values. These items are its backlog. Returns how far the delivery got, or undefined if the
+   * backlog is now delivered completely. In the result, `count` is the number of whole items, and `afterKey` is the
+   * position within the next item.
    */
   addBacklog({ items, restOffset, end }: BacklogPart): BacklogAnswer["delivered"] {
     for (const [count, item] of items.entries()) {
@@ -139,9 +139,9 @@ export class FeedPage {
   }
 
   /**
-   * True if the page has no space for more collection rows or timers. While this is false, even a page that `#isFull`
-   * accepts rows and timers of the objects that it already has, because another page would have to repeat the states of
-   * those objects.
+   * True if the page has no space for more collection rows or timers. Until then, the page accepts rows and timers of
+   * the objects that it already has, even if `#isFull` is true. Otherwise another page would have to repeat the states
+   * of those objects.
    */
   get #isFullOfRows(): boolean {
     return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;

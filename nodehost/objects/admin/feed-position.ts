@@ -20,7 +20,10 @@ import type { ChangeLog } from "../state/change-log.js";
 export interface ListingPosition {
   readonly type: string;
   readonly key: string;
-  /** If the object was delivered only in part: the collection at which to continue, or "" for its timers. */
+  /**
+   * Where to continue if the object was delivered only in part: the name of a collection, or "" for the object's
+   * timers.
+   */
   readonly part?: string | undefined;
   readonly afterKey?: string | undefined;
 }
@@ -48,10 +51,11 @@ export interface FeedSourceShard {
 export interface Position extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**
-   * `seen` is the offset of the log's end when the page was read, and `checksum` is the log's checksum at `seen`. Pages
-   * carry current values, so the reader may have seen changes up to `seen`, even if it has read only up to `offset`.
+   * The offset of the log's end when the page was read. Pages carry current values, so the reader may have seen changes
+   * up to `seen`, even if it has read only up to `offset`.
    */
   readonly seen: number;
+  /** The log's checksum at `seen`. */
   readonly checksum: number;
 }
 
@@ -86,8 +90,8 @@ export function decodePosition(bytes: Uint8Array): Position {
 }
 
 /**
- * Throws DL_ERR_CURSOR_EXPIRED if the log no longer has everything that the reader lacks, or if the reader has seen
- * changes that the shard lacks.
+ * Throws DL_ERR_CURSOR_EXPIRED if the log no longer has everything that the reader still needs, or if the reader has
+ * seen changes that the shard does not have.
  */
 export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: FeedSourceShard): void {
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);

@@ -31,8 +31,8 @@ interface Request {
 }
 
 /**
- * Sets the maximum size of the change log. `true` keeps the current size if the log is on. Resolves to the new size,
- * which is 0 if the log is off.
+ * Sets the maximum size of the change log. If `wanted` is `true` and the log is on, the current size is kept. Resolves
+ * to the new size, which is 0 if the log is off.
  */
 export async function setChangeLog(wanted: number | true, { replica, application, options }: Request): Promise<number> {
   const present = replica.machine.changeLog?.bytesMax ?? 0;
@@ -63,8 +63,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   checkPosition(inLog, logOf(replica), source);
   if (scanFrom !== undefined) {
     const log = logOf(replica);
-    // Encode the position again, although it has not advanced. It then has the change log's current checksum, so the
-    // next request notices if the scanned items belong to another history of the shard.
+    // Encode the position again, although it has not advanced. The position then has the change log's current checksum,
+    // so the next request notices if the scanned items belong to another history of the shard.
     return {
       changes: [],
       position: encodePosition(log, source, from),
@@ -73,8 +73,8 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
     };
   }
   await Promise.all(prefetch(replica, backlog?.items ?? wantedItems(logOf(replica), page, from.offset)));
-  // Only the initial listing of all objects waits here, which lets calls run first. If a reader of the change log
-  // waited too, it would fall behind under load, and the log would drop items that the reader still needs.
+  // Only the initial listing of all objects waits here to let calls run first. If a reader of the change log waited
+  // too, it would fall behind under load, and the log would drop items that the reader still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
   checkStillRuns("shardOperation", machine);
@@ -114,8 +114,9 @@ function scan(log: ChangeLog, page: FeedPage, from: FeedProgress): NonNullable<B
 }
 
 /**
- * Returns the position of the oldest item that a reader has scanned ahead (feed-backlog.ts), but whose values have not
- * been delivered yet. If the reader loses its list of scanned items, it must continue from that position.
+ * A reader scans items ahead (feed-backlog.ts) before their values are delivered. Returns the position of the oldest
+ * scanned item whose values have not been delivered yet. If the reader loses its list of scanned items, it must
+ * continue from that position.
  */
 function oldestUndelivered(
   { items, restOffset, end }: BacklogPart,
@@ -129,9 +130,9 @@ function oldestUndelivered(
 }
 
 /**
- * Watches the change log: yields the byte 0 while there are no changes after this position, and then 1. The caller
- * needs no access role, because the watch reveals nothing: a caller that does not know the log's checksum always gets
- * 1.
+ * Watches the change log: yields the byte 0 while there are no changes after `position`, and then the byte 1. The
+ * caller needs no access role, because the watch reveals nothing: a caller that does not know the log's checksum always
+ * gets 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
   const { shardId, offset, checksum } = decodePosition(position);
@@ -164,8 +165,8 @@ function* wantedItems(log: ChangeLog, page: FeedPage, offset: number): Iterable<
 }
 
 /**
- * Prefetches the page's objects. For a reader that is far behind they are not cached, and a read that waits for the
- * disk would stall the host.
+ * Prefetches the page's objects. If the reader is far behind, these objects are not cached, and a read that waits for
+ * the disk would stall the host.
  */
 function prefetch(replica: ReplicaPort, items: Iterable<ObjectName>): Promise<void>[] {
   const { objects } = replica.machine.data.tables;

@@ -15,8 +15,8 @@ export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "rep
 
 /**
  * Why a stored item has a problem. `missing`: the application's module lacks the name that the item refers to. `newer`:
- * a newer version has stored the item. `hangs`: a function did not return. The values from `unstable` on are mistakes
- * that no host would detect: see data-checks.ts.
+ * a newer version has stored the item. `hangs`: a function did not return. `unstable` and the values listed after it
+ * are mistakes that no host would detect: see data-checks.ts.
  */
 export type FindingCause =
   | "missing"
@@ -35,7 +35,7 @@ export type FindingCause =
 export interface StoredItemRef {
   readonly kind: StoredKind;
   readonly type: string;
-  /** The index, collection, command or effect; "" for the object itself, and for an alarm. */
+  /** The name of the index, collection, command or effect. It is "" for the object itself, and for an alarm. */
   readonly name: string;
   /** The key of its object. */
   readonly key: string;
@@ -44,7 +44,8 @@ export interface StoredItemRef {
 }
 
 /**
- * One failure or warning that a rehearsal (a check of stored data against a new release) has found for one stored item.
+ * One failure or warning for one stored item. It is found by a rehearsal, which checks stored data against a new
+ * release.
  */
 export interface Problem {
   readonly cause: FindingCause;
@@ -63,7 +64,9 @@ export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
   readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<Problem, "error" | "at">)[];
 }
 
-/** Collects the problems that a rehearsal (a check of stored data against a new release) finds, grouped and bounded. */
+/**
+ * Collects a rehearsal's problems in a bounded number of groups. A rehearsal checks stored data against a new release.
+ */
 export class Findings {
   readonly #findings = new Map<string, Finding>();
   failures = 0;
@@ -95,7 +98,7 @@ export class Findings {
     });
   }
 
-  /** Failures first, then by type, kind and name. */
+  /** Returns the findings with failures before warnings, each sorted by type, kind and name. */
   list(): readonly Finding[] {
     const ordered = [...this.#findings].map(([id, finding]) => ({ order: finding.severity + id, finding }));
     return ordered.sort((a, b) => (a.order < b.order ? -1 : 1)).map(({ finding }) => finding);

@@ -102,8 +102,8 @@ function rowKeyOf({ checksum, key }: ImportId): string {
 }
 
 /**
- * Releases the timers, alarms and expiries that an import has suspended. Resolves to the objects that are still
- * suspended, because one entry releases only a limited number of timers.
+ * Releases the timers, alarms and expiries that an import has suspended. One log entry releases only a limited number
+ * of timers, so this function resolves to the objects that are still suspended.
  */
 export async function releaseObjects(
   { objects }: Operations["releaseObjects"][0],
@@ -130,8 +130,8 @@ export async function checkRecords(page: ImportPage, request: Request): Promise<
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
   if (mode !== undefined) await ensureFeatureLevel(replica, options, FEATURES.commandsOf08);
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
-  // Raise the shard's feature level first. A new shard may not have done so yet, and would then store a dictionary (an
-  // object without a prototype) as a plain object.
+  // Raise the shard's feature level first. A new shard may not have raised it yet, and would then store a dictionary
+  // (an object without a prototype) as a plain object.
   if (shardSupports(replica.level(), "exactValues") || records.some(hasParts))
     await ensureFeatureLevel(replica, options);
   if (records.some(hasIfRevision)) {
@@ -169,8 +169,8 @@ function ruleOf(
   const { alarmMs, taskChanges = [] } = outcome;
   const isHeld = (dueMs: unknown): boolean =>
     typeof dueMs === "number" && (mode.holdsAll || dueMs <= shardTime(replica));
-  // Unless the mode holds everything, only ordinary timers count, and not the object's expiry. An overdue expiry alone
-  // is no reason to suspend the object's timers: it sends no message, so it cannot harm other objects.
+  // Unless `mode.holdsAll` is set, only ordinary timers count, and not the object's expiry. An overdue expiry alone is
+  // no reason to suspend the object's timers: an expiry sends no message, so it cannot harm other objects.
   const timers = taskChanges.filter(({ kind }) => mode.holdsAll || kind === TaskKind.Timer);
   return missingPages > 0 || isHeld(alarmMs) || timers.some(({ dueMs }) => isHeld(dueMs)) ? { missingPages } : {};
 }
@@ -216,8 +216,8 @@ async function importPage(
   if (rules !== undefined) {
     if (hasCondition && fitting.length === 0) return Uint8Array.of(RecordResult.Skipped);
     const results = await commitWithRules(encodeEntry(timeMs, [...outcomes, marker]), rules, request);
-    // If another attempt of this call was applied first, return the results that it has stored, not those of this
-    // attempt.
+    // If another attempt of this call was applied first, return that attempt's stored results instead of this attempt's
+    // results.
     const first = stored();
     return first === undefined ? results : decodeValue(first.value);
   }
@@ -335,10 +335,10 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
 }
 
 /**
- * Builds the rows and index values of an imported object, which replace all that it had. If an index function fails,
- * the record is normally rejected. The exception is a record with a version: it comes from an export, and the function
- * may already have failed on the object in the exported keyspace. Such an object is imported, and left out of the index
- * again.
+ * Builds the rows and index values of an imported object. They replace all of the object's previous rows and index
+ * values. If an index function fails, the record is normally rejected. The exception is a record with a version: it
+ * comes from an export, and the function may already have failed on the object in the exported keyspace. Such an object
+ * is imported, and left out of the index again.
  */
 function dataOf(
   { replica: { machine }, application }: Request,

@@ -2,9 +2,9 @@
  * Rehearses a release: checks the stored data of object shards against new code, by streaming their snapshots through
  * data-checks.ts without a host.
  *
- * Invariant: memory does not grow with the data. A snapshot has its rows and timers after all objects, and identifies
- * the objects that own them only by number. So one pass remembers as many owners as fit into a budget, and a larger
- * shard takes more passes.
+ * Invariant: memory does not grow with the data. In a snapshot, the rows and timers come after all objects. Each row or
+ * timer identifies its owner (an object) only by number. So one pass remembers as many owners as fit into a budget, and
+ * a larger shard takes more passes.
  */
 import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
@@ -21,11 +21,9 @@ import { readSnapshotSections } from "./backup.js";
 import { DataChecks, type StoredCollectionRef } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
-/**
- * The memory budget for the objects that one pass over a snapshot remembers as owners of rows and timers. `OWNER_BYTES`
- * is the memory of each owner besides its strings.
- */
+/** The memory budget of one pass over a snapshot for remembering owners: the objects that own rows and timers. */
 const OWNERS_BYTES = 64 * 1024 * 1024;
+/** The memory that each owner needs besides its strings. */
 const OWNER_BYTES = 200;
 /**
  * Checks run in batches of this duration. A whole batch shares one `node:vm` timeout, because each timeout starts a
@@ -41,7 +39,7 @@ export interface RehearsalReport {
   readonly migrated: Readonly<DataChecks["migrated"]>;
   readonly failures: number;
   readonly warnings: number;
-  /** False if a function that hangs has ended the rehearsal. */
+  /** False if the rehearsal ended because a function hung. */
   readonly isComplete: boolean;
   readonly findings: readonly Finding[];
   /** Failures and warnings beyond the limit of findings. */
@@ -59,7 +57,7 @@ export interface RehearsalOptions {
   readonly limitMs?: number;
 }
 
-/** The objects whose rows and timers one pass reads. */
+/** The owners that one pass over a snapshot remembers. The pass reads the rows and timers of these objects. */
 class Owners {
   readonly collections = new Map<number, StoredCollectionRef>();
   readonly incarnations = new Set<number>();
@@ -116,8 +114,8 @@ export class Rehearsal {
   }
 
   /**
-   * Checks everything in one shard, unless an application function has hung. `payload` must read the shard's snapshot
-   * from the start at each call, because the check may need several passes. Throws MalformedError.
+   * Checks everything in one shard, unless an application function has hung. Each call of `payload` must read the
+   * shard's snapshot from the start, because the check may need several passes. Throws MalformedError.
    */
   async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
     if (this.#hasIndexes) await this.#readIndexes(payload());

@@ -1,4 +1,4 @@
-/** The revision that an export gives an object, and with which an import compares `ifRevision`. */
+/** Computes the revision that an export gives an object. An import compares `ifRevision` with this revision. */
 import { crc32 } from "node:zlib";
 import { revisionText } from "../../../shared/objects/revision.js";
 import { EXACT, encodeWith } from "../../../shared/objects/value.js";

@@ -10,8 +10,9 @@ import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { bytesOfRow } from "../state/stored-object.js";
 
-/** The memory budget for rows, and the overhead of one row besides its key and value. */
+/** The memory budget for rows. */
 const MEMORY_BYTES = 64 * 1024 * 1024;
+/** The memory overhead of one row, besides its key and value. */
 const ROW_BYTES = 100;
 
 /** An encoded key, and the value with one character per byte. */
@@ -58,7 +59,7 @@ export class RowSpool {
     return this.#collections.get(id)?.bytes ?? 0;
   }
 
-  /** Yields the rows of a collection in pages, each in the order of its keys. Call it after the last `add`. */
+  /** Yields the rows of a collection in pages. Each page is sorted by key. Call it after the last `add`. */
   *pages(id: string): Iterable<SpooledRow[]> {
     for (const page of pagesOf(this.#rowsOf(id))) yield page.sort(([a], [b]) => (a < b ? -1 : 1));
   }

@@ -1,7 +1,7 @@
 /**
  * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large
- * collection are uploaded first ("staged"), and the object adopts them in the step that creates it, so nobody sees half
- * of a collection.
+ * collection are uploaded first ("staged"), and the object adopts these rows in the same step in which the object is
+ * created, so nobody sees half of a collection.
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
@@ -37,8 +37,8 @@ import {
 } from "../state/stored-object.js";
 
 /**
- * Returns an object's collections for an export. Those that fit into one page together include their rows, and the
- * others are marked `isLarge`.
+ * Returns an object's collections for an export. The collections that together fit into one page include their rows.
+ * The other collections are marked `isLarge`.
  */
 export function exportedCollections(
   machine: ShardMachine,
@@ -164,7 +164,7 @@ function stagedId(id: unknown): string {
 
 /**
  * Validates a collection's name. A retired collection (one that the definition no longer declares) is stored like any
- * other, and commands see it again when it is declared.
+ * other, and commands see it again once the definition declares it again.
  */
 function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
   if (typeof name !== "string")

@@ -74,7 +74,7 @@ export interface OperationReplicaDeps {
   };
 }
 
-/** The parts of a host that operations use if they need no replica. */
+/** The parts of a host that are used by operations that need no replica. */
 export interface OperationHostDeps {
   readonly application: Application;
   methodsOf(app: string): Operations["methods"][1];
@@ -91,8 +91,8 @@ type Run<Argument, Result> = (argument: Argument, request: Request) => Result | 
 
 type Action<Argument, Result> =
   /**
-   * Runs once the replica has applied all that was committed before the call, and the shard has the operation's feature
-   * level.
+   * Runs once two conditions hold: the replica has applied everything that was committed before the call, and the shard
+   * has the operation's feature level.
    */
   | { readonly run: Run<Argument, Result> }
   /** Runs immediately, and builds the whole answer. */
@@ -109,8 +109,9 @@ type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBack
 >;
 
 /**
- * The operations that have a handler here. Two have none. `caller` is answered by the gRPC service, because only that
- * service knows the caller. `inside` only wraps an effect's call to an object, which calls/calls.ts handles.
+ * The operations that have a handler here. Two operations have no handler here. `caller` is answered by the gRPC
+ * service, because only that service knows the caller. `inside` only wraps an effect's call to an object, which
+ * calls/calls.ts handles.
  */
 type Handled = Exclude<OperationName, "caller" | "inside">;
 
@@ -203,7 +204,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
 
 /**
  * Returns the parser and handler of an operation. The cast is safe, because the types of `HANDLERS` and `OPERATIONS`
- * make both fit each other.
+ * ensure that each parser matches its handler.
  */
 function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, unknown> } | undefined {
   if (!Object.hasOwn(HANDLERS, name)) return undefined;
@@ -218,7 +219,10 @@ export function activityOfOperation(name: string): GatedActivity {
   return lookUp(name)?.handler.work ?? "control";
 }
 
-/** The answer to an operation that asks the host and not one of its replicas; undefined for all others. */
+/**
+ * Runs an operation that is addressed to the host itself, not to a replica, and returns the answer. Returns undefined
+ * for all other operations.
+ */
 export function runOnHost(host: OperationHostDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
   const found = lookUp(name);
   if (found === undefined || !("onHost" in found.handler)) return undefined;
@@ -255,8 +259,8 @@ function answerOf(result: unknown, { call, machine }: Request): ObjectAnswer {
 }
 
 /**
- * Lists one page of the keys that begin with `prefix`. Such keys are adjacent in key order, and begin with the key that
- * equals the prefix. That key is looked up separately, because `machine.keys` lists only the keys after a given one.
+ * Lists one page of the keys that begin with `prefix`. Such keys are adjacent in key order, and a key that equals the
+ * prefix comes first. That key is looked up separately, because `machine.keys` lists only the keys after a given one.
  */
 function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
   if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
@@ -333,8 +337,8 @@ function failingOf(task: Task): FailingTask {
 }
 
 /**
- * Prefetches the next objects of an export page, from the second key on, because `pageOf` must not wait before the
- * first record. It takes only a few at a time, because large objects end the page early.
+ * Prefetches the next objects of an export page. Prefetching starts at the second key, because `pageOf` must not wait
+ * before the first record. Only a few objects are prefetched at a time, because large objects end the page early.
  */
 function prefetchNext({ data }: ShardMachine, type: string, keys: readonly string[], at: number) {
   if (at % PREFETCHED_OBJECTS !== 1) return undefined;

@@ -1,7 +1,7 @@
 /**
  * The replica's side of a split: it handles the masters' requests, and reports the state of the split. Each request
  * runs after a linearizable read point, so it sees the effect of earlier requests. A request that has already been
- * applied proposes nothing, so the masters may poll by repeating it.
+ * applied proposes nothing, so the masters may poll by repeating the request.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { FreezeResult, RetireStepRequest, SplitStepRequest } from "../../../shared/objects/split.js";
@@ -47,7 +47,7 @@ export async function thaw({ splitId }: SplitStepRequest, { replica, options }: 
 
 /**
  * Retires the parent shard of a split, so that its children take over. Resolves only if the shard is retired under this
- * split id, because the masters end the split on that answer.
+ * split id, because the masters end the split when this request succeeds.
  */
 export async function retire(step: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
