@@ -7,7 +7,8 @@
  *   rows        varint count, each a text key (order.ts) and the bytes of the value; no bytes delete the row
  *   indexed     varint version of the definition (0: it has no indexes); varint count, each a text name and a text
  *               value (order.ts; "": the object is not in this index); with flag 2 a varint version for each (0: it
- *               is a plain function). Flag 2 needs level 4, as does a value of "!" and the reason why there is none
+ *               is a plain function). Flag 2 needs level 4. So does a value that consists of "!" followed by the
+ *               reason why the index value could not be calculated
  *   fill        text type, varint version, varint count and texts of the names; varint id of the indexes (0: the entry
  *               only declares them), text first key of the page, text first key of the next page ("": none); varint
  *               count, each a text key, varint revision, text of the failure, varint count and texts of the values
@@ -23,7 +24,10 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { beginEntry, EntryKind } from "./entry.js";
 import { bytesOfRow } from "./stored-object.js";
 
-/** An encoded key, and the value with one character per byte. An empty value deletes the row. */
+/**
+ * A change to one row: the row's encoded key, and its value as a string with one character per byte. An empty value
+ * deletes the row.
+ */
 export type RowChange = readonly [key: string, value: string];
 
 /** The changes that one outcome makes to one collection of an object. */
@@ -31,7 +35,9 @@ export interface CollectionChange {
   readonly name: string;
   readonly isCleared: boolean;
   readonly last: number;
-  /** Identifies rows that an import has uploaded in earlier entries. They replace the rows of the collection. */
+  /**
+   * Identifies rows that an import has uploaded in earlier entries. These staged rows replace the collection's rows.
+   */
   readonly staged: { readonly id: string; readonly parts: number } | undefined;
   readonly rows: readonly RowChange[];
 }
@@ -42,7 +48,8 @@ export interface IndexDeclaration {
   /** The index names, sorted. */
   readonly names: readonly string[];
   /**
-   * The explicit version of each index, or 0 if it has none. Undefined if no index has one, and below feature level 4.
+   * The explicit version of each index, or 0 for an index without one. The whole list is undefined if no index has an
+   * explicit version, and is always undefined below feature level 4.
    */
   readonly versions?: readonly number[] | undefined;
 }
@@ -54,14 +61,14 @@ export interface IndexDeclareEntry extends IndexDeclaration {
 }
 
 /**
- * This marker is stored in place of an index value that could not be calculated, and the reason follows it. The marker
- * sorts before all real values.
+ * This marker is stored in place of an index value that could not be calculated. The reason for the failure follows the
+ * marker. The marker sorts before all real values.
  */
 export const INDEX_FAILURE_MARKER = "!";
 
 /**
- * The content of an `indexPage` entry: the values of a page of objects in some of a type's indexes. From feature level
- * 4 on.
+ * The content of an `indexPage` entry: the index values of a page of objects, for some of a type's indexes. Such
+ * entries exist from feature level 4 on.
  */
 export interface IndexPage {
   readonly type: string;
@@ -82,7 +89,7 @@ export interface ObjectIndexValues extends IndexDeclaration {
 
 /** The changes that one outcome makes to an object's collections and index values. */
 export interface DataChanges {
-  /** The object was removed and made again, or replaced by an import. */
+  /** True if the object was removed and created again, or was replaced by an import. */
   readonly isReset: boolean;
   /**
    * If true, a reset (`isReset`) removes only the collections, and keeps the object's tasks. This flag is not encoded
@@ -103,8 +110,8 @@ export interface IndexBuildObject {
 }
 
 /**
- * The content of a `fill` entry: the values of a page of objects in all indexes of a type. Only feature level 3 uses
- * it; later levels use `IndexPage`.
+ * The content of a `fill` entry: the index values of a page of objects, for all indexes of a type. Only feature level 3
+ * uses this entry; later levels use `IndexPage`.
  */
 export interface LegacyIndexBuildPage extends IndexDeclaration {
   readonly type: string;
@@ -115,8 +122,8 @@ export interface LegacyIndexBuildPage extends IndexDeclaration {
 }
 
 /**
- * The content of a `stage` entry: one part of the rows that an import uploads before it writes the object to which they
- * belong.
+ * The content of a `stage` entry: one part of an imported object's rows. An import uploads the rows before it writes
+ * the object.
  */
 export interface StagedRowsPart {
   readonly timeMs: number;
@@ -262,8 +269,8 @@ export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
 }
 
 /**
- * Builds the entry that discards these staged rows, which imports have uploaded in advance of their objects. The entry
- * also removes some of the rows that nothing refers to anymore.
+ * Builds the entry that discards the staged rows with these ids. Staged rows are rows that an import has uploaded
+ * before their object. The entry also removes some of the rows that nothing refers to anymore.
  */
 export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
   return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();

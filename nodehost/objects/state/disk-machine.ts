@@ -3,9 +3,9 @@
  * snapshots as the in-memory state machine. One table has the objects, and one has their rows. Answers, alarms and
  * messages stay in memory, and a third table mirrors them.
  *
- * Invariants: each transaction stores the whole state at one log index, and later entries are replayed from the log. A
- * read that hits corrupt data fails only its own call. Once a change has hit corrupt data, the state in memory is
- * neither read nor written anymore.
+ * Invariants: each transaction stores the whole state at one log index, and later entries are replayed from the log. If
+ * a read hits corrupt data, only the call that made the read fails. Once a state change has hit corrupt data, the state
+ * in memory is neither read nor written anymore.
  */
 
 import { errorText, isDiskFull, type OpError } from "../../../shared/errors.js";
@@ -48,8 +48,8 @@ import {
 
 /**
  * Thresholds for `#fullness`, which measures the unwritten changes as a fraction of what the shard may keep in memory.
- * From `writes` on, the changes are committed to disk. From `waits` on, further entries are applied only after that
- * commit.
+ * When the fullness reaches `writes`, the changes are committed to disk. When it reaches `waits`, further entries are
+ * applied only after that commit.
  */
 const FULLNESS = { writes: 1, waits: 2 };
 /**
@@ -91,10 +91,13 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   #writing: Promise<void> | undefined;
   /**
    * True while the store has the tables of objects and rows. A retired shard (the parent of a finished split) discards
-   * them with its next write.
+   * these tables with its next write.
    */
   #hasTables = true;
-  /** The number of snapshots that are prepared but not saved yet. They read the file, so it must stay open. */
+  /**
+   * The number of snapshots that are prepared but not saved yet. These snapshots read the LMDB file, so the file must
+   * stay open.
+   */
   #openViews = 0;
   #report: ((error: OpError) => OpError) | undefined;
   /**
@@ -110,7 +113,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#options = options;
   }
 
-  /** The result of the rewrite that shrinks the LMDB file at startup, if the file consisted mostly of free pages. */
+  /**
+   * The result of rewriting the LMDB file at startup. The file is rewritten to shrink it, if it consists mostly of free
+   * pages.
+   */
   get rewrite(): LmdbRewrite | undefined {
     return this.#disk?.rewrite;
   }
@@ -200,7 +206,10 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return Math.min(this.#account.weigh(changedBytes, changedPageBytes), changedBytes / leastBytes);
   }
 
-  /** Runs a change. If it hits corrupt data, it is left half done, so the state machine is marked as broken. */
+  /**
+   * Runs a state change. A change that hits corrupt data is left half done, so the state machine is then marked as
+   * broken.
+   */
   #change<T>(change: () => T): T {
     const before = this.#damaged;
     try {
@@ -329,8 +338,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   /**
    * Reopens the file of a retired shard (the parent of a finished split) to shrink it. LMDB never shortens a file, but
    * when the store opens a file that is mostly free, it rewrites that file. A retired shard reads nothing from its
-   * file, so it keeps running meanwhile. The rewritten file has only a few pages, so the rewrite need not queue behind
-   * the rewrites of other shards.
+   * file, so the shard keeps running during the rewrite. The rewritten file has only a few pages, so the rewrite need
+   * not queue behind the rewrites of other shards.
    */
   async #replaceFile(old: DiskStore): Promise<void> {
     this.#mirror = undefined;
@@ -361,8 +370,8 @@ function loadersOf({ objects, rows }: Opened["tables"]): Pick<BulkSnapshotReader
 }
 
 /**
- * Passes a snapshot through, and commits the loaded records in the background while more are read. When it ends,
- * everything is in LMDB.
+ * Yields the chunks of a snapshot unchanged, and commits the loaded records in the background while more records are
+ * read. When the generator ends, everything is in LMDB.
  */
 async function* whileWriting(source: SnapshotSource, disk: DiskStore, fullness: () => number): SnapshotSource {
   let writing: Promise<void> | undefined;

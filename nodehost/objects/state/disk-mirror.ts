@@ -20,7 +20,7 @@ const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
-  /** The parts as they were last written to the table, or loaded from it. */
+  /** The in-memory parts of the state, as they were last written to the table or loaded from the table. */
   #copied: InMemoryState | undefined;
 
   constructor(table: Table<string>) {

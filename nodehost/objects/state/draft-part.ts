@@ -1,7 +1,7 @@
 /**
- * The proxy of one object or array of a draft, which is the state as a running method sees it (draft.ts). The proxy
- * reads the original until the first change, and a shallow copy from then on. A change that no state can hold throws a
- * `Mistake` that names the path of the change.
+ * The proxy of one object or array within a draft. A draft is the state as a running method sees it (draft.ts). The
+ * proxy reads the original until the first change, and a shallow copy from then on. If a change cannot be stored in a
+ * state, the proxy throws a `Mistake` that names the path of the change.
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
@@ -14,8 +14,8 @@ import {
 } from "../../../shared/objects/value-kinds.js";
 
 /**
- * An error of a call, for example a misuse of the object API, an exceeded limit, or a feature level that is too low.
- * Drumline wrote its message, not the application, so the message may be shown to the caller.
+ * An error in a call, for example a misuse of the object API, an exceeded limit, or a feature level that is too low.
+ * The error's message comes from Drumline and not from the application, so it may be shown to the caller.
  */
 export class Mistake extends TypeError {}
 
@@ -23,15 +23,17 @@ export class Mistake extends TypeError {}
 export interface DraftNodeOwner {
   /** Throws if the part may not be changed now. */
   checkWrite(part: DraftNode, key: string | symbol | undefined): void;
-  /** Returns the proxy or copy that the command gets for an object that it reads from `parent`. */
+  /**
+   * Called when the command reads the object `value` from `parent`. Returns the proxy or copy that the command gets.
+   */
   shown(value: object, parent: DraftNode, key: string): unknown;
   /** Called when the command puts this value into the state. */
   put(value: unknown): void;
 }
 
 /**
- * Maximum length of an array. Each element takes at least one byte, so a longer array cannot fit into a state. It is
- * refused immediately, because it would use up memory before the size of the state is checked.
+ * Maximum length of an array. Each element takes at least one byte, so a longer array cannot fit into a state. Such an
+ * array is refused immediately, because it would use up memory before the size of the state is checked.
  */
 const LENGTH_MAX = LIMITS.objectStateBytesMax;
 
@@ -68,9 +70,9 @@ export class DraftNode implements ProxyHandler<StateContainer> {
   copy: StateContainer | undefined;
   /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
-  /** Keys of an object that the command has deleted, even if it has set them again. */
+  /** The keys that the command has deleted from an object, including keys that it has since set again. */
   deleted: Set<unknown> | undefined;
-  /** True if an array was given a property that is not an element, even if that was deleted again. */
+  /** True if an array was given a property that is not an element, even if that property was later deleted. */
   hasNamedProperty = false;
   readonly #owner: DraftNodeOwner;
   /** The parent and key through which the command first reached this part, for the path in error messages. */

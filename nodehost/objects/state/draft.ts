@@ -1,7 +1,8 @@
 /**
- * A draft is what a command changes: it looks like the state and behaves like it, but records changes instead of making
- * them. `changes` returns them as bytes, and `applyChanges` makes the next state from the previous one and these bytes,
- * on every replica. States themselves are never changed, so a snapshot or the next command may keep using one.
+ * A command works on a draft of the state. The draft looks and behaves like the state, but records changes instead of
+ * making them. `changes` returns the recorded changes as bytes. On every replica, `applyChanges` makes the next state
+ * from the previous state and these bytes. States themselves are never changed, so a snapshot or the next command may
+ * keep using a state.
  *
  * The changes are encoded as a list of operations, followed by u8 0. Each operation begins with its code as a u8. A
  * `position` names a part by its position among the keys of the old object, or by its index in the array.
@@ -16,9 +17,9 @@
  * Map, Set, Date and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
  *
  * Invariants:
- * - The next state equals what the same code would leave in a plain value, or the command fails with the path of the
- *   problem.
- * - The state is a tree as `decodeValue` makes it: no part is in it twice.
+ * - Either the next state equals what the same code would leave in a plain value, or the command fails with an error
+ *   that names the path of the problem.
+ * - The state is a tree, like the values that `decodeValue` returns: no part occurs in the state twice.
  * - The command never gets one of the state's own objects, only proxies and copies.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -69,7 +70,9 @@ interface ReadDate {
  * original, and can then encode those changes.
  */
 export class Draft implements DraftNodeOwner {
-  /** All parts except the root that the command has accessed, keyed both by their originals and by their proxies. */
+  /**
+   * All parts that the command has accessed, except the root. Each part is keyed both by its original and by its proxy.
+   */
   #parts: Map<unknown, DraftNode> | undefined;
   /** The copies of Maps, Sets, Dates and Uint8Arrays that the command has received, keyed by their originals. */
   #copies: Map<object, Copy> | undefined;
@@ -82,7 +85,7 @@ export class Draft implements DraftNodeOwner {
   #closed: string | undefined;
   #isRemoved = false;
 
-  /** With `writable` false every change throws a TypeError that names the `reader`. */
+  /** If `writable` is false, every change throws a TypeError that names the `reader`. */
   constructor(state: StateContainer, writable: boolean, reader = "a query") {
     this.#closed = writable ? undefined : `${reader} cannot change the state`;
     this.#root = new DraftNode(this, state, undefined, "");
@@ -164,8 +167,8 @@ export class Draft implements DraftNodeOwner {
   }
 
   /**
-   * Returns the current content of an object, with the command's changes. `value` may be a proxy or an original, and so
-   * may the nested parts of the result.
+   * Returns the current content of an object, with the command's changes. `value` may be a proxy or an original. Each
+   * nested part of the result may also be a proxy or an original.
    */
   contentOf(value: object): object {
     const part = value === this.#root.proxy ? this.#root : this.#parts?.get(value);
@@ -173,8 +176,8 @@ export class Draft implements DraftNodeOwner {
   }
 
   /**
-   * True if a Map, Set or Uint8Array was changed in place. No proxy stops a query from changing these, so each copy is
-   * compared with its earlier encoding.
+   * True if a Map, Set or Uint8Array was changed in place. No proxy stops a query from changing such values, so each
+   * copy is compared with its earlier encoding.
    */
   hasChangedCopies(): boolean {
     for (const { value, before } of this.#copies?.values() ?? []) {
@@ -290,9 +293,10 @@ export class Draft implements DraftNodeOwner {
   }
 
   /**
-   * Returns, for each element of the new array, its index in the old array, or -1 if it is new or has moved far. The
-   * encoded change copies the elements that have an index, and contains the values of the others. The indexes strictly
-   * increase, so no old element is copied twice. A state therefore never grows by more than the size of its changes.
+   * Returns, for each element of the new array, its index in the old array, or -1 if the element is new or has moved
+   * far. The encoded change copies the elements that have an old index, and contains the values of the other elements.
+   * The indexes strictly increase, so no old element is copied twice. A state therefore never grows by more than the
+   * size of its changes.
    */
   #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
     const moved = original.length - copy.length;

@@ -1,15 +1,15 @@
 /**
  * Bounds the memory of a shard's unfinished effects, including results whose `done` handler has yet to run. Each object
  * also has its own limit. Above the shard's budget, the largest users are refused first. New effects are refused:
- * - Above the budget, for objects whose effects use much memory.
- * - Above 1.5 times the budget, also for effect names that use much memory.
- * - Above twice the budget, for everyone.
+ * - for objects whose effects use much memory, when the shard is above its budget;
+ * - also for effect names that use much memory, when the shard is above 1.5 times its budget;
+ * - for everyone, when the shard is above twice its budget.
  */
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
  * While the shard's effects exceed their memory budget, new effects are refused for an object whose effects use more
- * than this. The value does not shrink with the budget, so that objects with few effects are refused last.
+ * than this many bytes. The value does not shrink with the budget, so that objects with few effects are refused last.
  */
 const LARGE_BYTES = 1024 * 1024;
 /**
@@ -17,8 +17,9 @@ const LARGE_BYTES = 1024 * 1024;
  * fraction of the budget.
  */
 const EFFECT_SHARE = 1 / 4;
-/** No further attempt starts for an object, or an effect name, whose unprocessed results exceed these sizes. */
+/** No further attempt starts for an object whose unprocessed results exceed this size. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
+/** No further attempt starts for an effect name whose unprocessed results exceed this size. */
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 /**
  * Tasks get higher limits than callers, so that an effect's `done` handler can still start the next effect while
@@ -30,7 +31,7 @@ const TASK_FACTOR = 1.25;
 export interface EffectLimits {
   /** The budget of the shard. */
   readonly bytesMax: number;
-  /** The size of the effects that earlier commands have started in outcomes that are not applied yet. */
+  /** The size of the effects that earlier commands have started, counting only outcomes that are not applied yet. */
   readonly proposedBytes: number;
   readonly isTask: boolean;
 }
@@ -48,7 +49,7 @@ export class EffectBudget {
     return this.#bytes;
   }
 
-  /** The number of objects plus the number of effect names that have unfinished effects. */
+  /** The number of objects with unfinished effects, plus the number of effect names with unfinished effects. */
   get users(): number {
     return this.#used.size;
   }

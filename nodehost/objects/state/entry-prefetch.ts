@@ -1,9 +1,9 @@
 /**
  * Prefetches the records that log entries will touch, before an on-disk state machine applies the entries. Some keys
- * are known only from other records: a row's key, for example, comes from its object. Those are fetched in a second
- * pass.
+ * are known only from other records: a row's key, for example, comes from its object. The records with such keys are
+ * fetched in a second pass.
  *
- * Invariant: prefetching changes no state. A key that it misses, or fetches needlessly, only costs time.
+ * Invariant: prefetching changes no state. Missing a key, or fetching a key needlessly, only costs time.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";

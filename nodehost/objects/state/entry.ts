@@ -10,7 +10,7 @@
  *   level      (4) varint feature level
  *   bound      (5) outcomes whose answers are bound to their callers: outcome.ts
  *   hold       (6) text id, varint end time, u8 state (holds.ts)
- *   rewind     (7) varint sending shard, varint its last number here, varint the lower number that replaces it
+ *   rewind     (7) varint sending shard, varint last message number received from it, varint new, lower number
  *   suspect    (8) varint task, varint id of the process that ended while the task ran (crash-guard.ts)
  *   repair     (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
  *              count, each a text type and a text key of an object to remove
@@ -20,10 +20,10 @@
  *   sweep      (13) removes unreferenced rows
  *   tasks      (14) data outcomes, each also with its timers and effects, and with envelopes as messages: outcome.ts
  *   envelopes  (15) as messages, each a varint number and an envelope (task.ts)
- *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
+ *   fire       (16) turns due timers into tasks: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
- *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts
- *   forget     (19) takes effects that were given up off their list: given-up.ts
+ *   fireNamed  (18) turns the named timers into tasks: expiry.ts
+ *   forget     (19) removes effects from the list of effects that were given up: given-up.ts
  *   declare    (20) the indexes of a type: data-changes.ts, as are the next two
  *   indexPage  (21) the values of a page of objects in some of these indexes
  *   recount    (22) counts a page of objects by their versions
@@ -34,7 +34,7 @@
  *   replace    (30) outcomes of an import, which give up the effects of the objects that they replace: given-up.ts
  *   changeLog  (31) turns the change log on or off, or sets its bound: change-log.ts
  *   import     (32) outcomes of an import, with rules for their timers and work: apply-import.ts, as are the next two
- *   release    (33) lets the timers, alarms and expiries run that an import has held
+ *   release    (33) resumes the timers, alarms and expiries that an import has held
  *   progress   (34) notes how far an import has come
  *   message    text type, text key, text command, bytes of the arguments
  */
@@ -96,7 +96,7 @@ export const OUTCOME_KINDS: readonly number[] = [
 
 /** The feature level of a shard whose log has never raised it. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
-/** The feature level that adds the entries, values and snapshots that object shards have since version 0.3. */
+/** The feature level that adds version 0.3's entries, values and snapshots to object shards. */
 export const LEVEL_3: number = FEATURES.objectsOf03;
 /** The feature level that adds all the log entries and snapshot contents of version 0.4. */
 export const LEVEL_4: number = FEATURES.commandsOf04;
@@ -106,7 +106,7 @@ export type Versions = ReadonlyMap<string, number>;
 
 /** The object type versions that one replica's code has, as that replica has announced them in the log. */
 export interface Announcement {
-  /** Log index of the entry that announced them last. */
+  /** The log index of the latest entry that announced `versions`. */
   readonly index: number;
   readonly versions: Versions;
 }
@@ -167,14 +167,15 @@ export function holdEntry(hold: BackupHold): Uint8Array {
 }
 
 /**
- * Builds the entry that lowers the last message number received from a shard, from `last` to `lower`. A sender that was
- * restored from a backup needs this rewind, because the receiver would ignore its messages up to `last`.
+ * Builds the entry that rewinds the number of the last message received from shard `fromShardId`. The number changes
+ * from `last` to `lower`. A sender that was restored from a backup needs this rewind, because the receiver would ignore
+ * its messages up to `last`.
  */
 export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
 }
 
-/** Builds the entry that records that a process crashed while this task ran (crash-guard.ts). */
+/** Builds the entry that records a process crash during a run of this task (crash-guard.ts). */
 export function suspectEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }

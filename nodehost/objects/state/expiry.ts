@@ -1,8 +1,8 @@
 /**
  * Finds the objects whose expiry is due, and fires their timers ahead of a backlog.
  *
- *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. Those that are due at
- *              that time become tasks
+ *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. The named timers that
+ *              are due at that time become tasks
  */
 import type { Message } from "../../../shared/objects/message.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
@@ -27,7 +27,7 @@ interface Expiries {
   readonly received: ReadonlyMap<number, number>;
 }
 
-/** The timer that removes an object. It has an `id` once it has fired and become a task. */
+/** The timer that removes an object. The timer has an `id` once it has fired and become a task. */
 export type Expiry = Timer & { readonly id?: number };
 
 /** Returns the timer that will remove the object with this incarnation, or undefined if the object has no expiry. */

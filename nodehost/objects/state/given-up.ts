@@ -1,7 +1,7 @@
 /**
- * The effects of a shard that have failed permanently without a `failed` handler, and those whose object an import
- * has replaced. They never run again. They are kept for operators, even when their object is removed.
- * Part of the shard's replicated state, from feature level 4 on.
+ * A shard's given-up effects. An effect is given up if it fails permanently and has no `failed` handler, or if an
+ * import replaces its object. These effects never run again. They are kept for operators, even when their object is
+ * removed. They are part of the shard's replicated state, from feature level 4 on.
  *
  *   frame    varint number, varint task, message (entry.ts), text id of the effect, varint attempts, failure
  *   failure  varint time, text reason, text of the error as in a task
@@ -26,16 +26,16 @@ export interface FinalFailure {
 export interface GivenUpEffect extends Message, FinalFailure {
   /** Increases in the order in which the effects were added. */
   readonly number: number;
-  /** The id that its task had. */
+  /** The id that the effect's task had. */
   readonly id: number;
   readonly label: string;
   readonly attempts: number;
 }
 
-/** An effect task, or the task that delivers its result. The latter has no attempt count. */
+/** An effect task, or the task that delivers an effect's result. A result task has no attempt count. */
 type Unfinished = Message & Pick<GivenUpEffect, "id" | "label"> & { readonly attempts?: number };
 
-/** A shard's replicated list of the effects that never run again, which is kept for operators to inspect. */
+/** A shard's replicated list of the effects that never run again. The list is kept for operators to inspect. */
 export class GivenUpEffects {
   /** The effects by task id, oldest first. */
   readonly #all = new Map<number, GivenUpEffect>();
@@ -62,7 +62,7 @@ export class GivenUpEffects {
   add({ id, type, key, name, args, label, attempts = 0 }: Unfinished, failure: FinalFailure): void {
     this.expire(failure.timeMs);
     // Derive the number from the stored effects, and not from a counter. A snapshot contains only the effects, and a
-    // replica that has restored it must choose the same number.
+    // replica that has restored the snapshot must choose the same number.
     const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
     this.#put({ number, id, type, key, name, args, label, attempts, ...failure });
     while (this.#all.size > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);
@@ -113,8 +113,9 @@ export class GivenUpEffects {
 
   /**
    * Removes the oldest effect of the heaviest group (effects are grouped by object type and effect name), so that a
-   * flood of effects with one name evicts no others. If several groups are equally heavy, the oldest of their effects
-   * is removed. The order of the groups must not decide, because it differs on a replica that has restored a snapshot.
+   * flood of effects with one name evicts no effects with other names. If several groups are equally heavy, the oldest
+   * of their effects is removed. The order of the groups must not decide, because it differs on a replica that has
+   * restored a snapshot.
    */
   #evict(weigh: (group: { readonly all: ReadonlySet<GivenUpEffect>; readonly bytes: number }) => number): void {
     let victim = { weight: 0, number: 0, id: 0 };

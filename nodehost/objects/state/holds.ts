@@ -3,14 +3,14 @@
  * that no message moves between them while their snapshots are pinned. A held shard refuses deliveries from other
  * shards, and those messages wait in the senders' outboxes. Part of the shard's replicated state.
  *
- * Invariant: a hold is `Released` only if the shard refused every delivery from its beginning to its release. Ended
- * holds are remembered, so that a retried request neither restarts a hold nor gets a different answer.
+ * Invariant: a hold is `Released` only if the shard refused every delivery between the hold's beginning and its
+ * release. Ended holds are remembered, so that a retried request neither restarts a hold nor gets a different answer.
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
 /**
- * The states of a backup hold. It is `Released` only if the shard refused every delivery from other shards from the
- * hold's beginning to its release. A hold that ends in any other way is `Broken`.
+ * The states of a backup hold. A hold is `Released` only if, between its beginning and its release, the shard refused
+ * every delivery from other shards. A hold that ends in any other way is `Broken`.
  */
 export const BackupHoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;
@@ -31,7 +31,10 @@ export function activeHold(holds: BackupHolds): BackupHold | undefined {
   return last?.state === BackupHoldState.Active ? last : undefined;
 }
 
-/** Applies a hold entry. It either begins a new hold, which breaks any active one, or ends the active hold. */
+/**
+ * Applies a hold entry. The entry either begins a new hold or ends the active hold. Beginning a new hold breaks any
+ * hold that is still active.
+ */
 export function applyBackupHold(holds: BackupHolds, hold: BackupHold): BackupHolds {
   const active = activeHold(holds);
   if (hold.state !== BackupHoldState.Active) {

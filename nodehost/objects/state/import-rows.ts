@@ -1,6 +1,6 @@
 /**
- * What a shard stores for imports, from feature level 8 on (docs/internals/imports.md). These are prefixes in the table of
- * rows, and their numbers are in decimal digits:
+ * What a shard stores for imports, from feature level 8 on (docs/internals/imports.md). The names below are prefixes in
+ * the table of rows. The numbers that these rows store are written in decimal digits:
  *
  *   heldObjects  type, space, key → task id of the held alarm (0: none), space, number of missing pages of timers
  *   imports      checksum of an import's first object, space, key of that object → the progress that the client has noted
@@ -11,9 +11,11 @@ import type { Table } from "../table/port.js";
 import type { StoredObject } from "./stored-object.js";
 import { objectIdOf } from "./task-store.js";
 
-/** This and the next two constants are prefixes in the table of rows. The top of this file describes their rows. */
+/** The prefix, in the table of rows, for held objects. The top of this file describes the rows under each prefix. */
 export const HELD_OBJECTS = "heldObjects";
+/** The prefix, in the table of rows, for the progress of imports. */
 export const IMPORTS = "imports";
+/** The prefix, in the table of rows, for the counts of asks whose replies have not arrived. */
 export const ASKS = "asks";
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
@@ -29,8 +31,9 @@ export interface HeldObject {
 /** Reads and writes the rows that a shard stores for imports. The top of this file describes them. */
 export class ImportRows {
   readonly #rows: Table<string>;
-  /** Row counts under `heldObjects` and `asks`, cached so that a shard without such rows needs no table lookup. */
+  /** The number of rows under `heldObjects`, cached so that a shard without such rows needs no table lookup. */
   #heldCount: number;
+  /** The number of rows under `asks`, cached like `#heldCount`. */
   #askerCount: number;
 
   constructor(rows: Table<string>) {
@@ -98,7 +101,7 @@ export class ImportRows {
   }
 }
 
-/** The object's key in a row key under `heldObjects` or `imports`. */
+/** Extracts the object's key from a row key under `heldObjects` or `imports`. */
 export function objectKeyOfRowKey(rowKey: string): string {
   return rowKey.slice(rowKey.indexOf(" ") + 1);
 }

@@ -1,7 +1,7 @@
 /**
- * The indexes of a shard from feature level 4 on, where each index is kept, built ("filled") and dropped independently.
- * They are part of the replicated state, in these prefixes of the table of rows (shard-data.ts). The "start" of an
- * index is the common prefix of its keys.
+ * The indexes of a shard from feature level 4 on. Each index is kept, built ("filled") and dropped independently. The
+ * indexes are part of the replicated state, under the following prefixes of the table of rows (shard-data.ts). The
+ * "start" of an index is the common prefix of its keys.
  *
  *   indexSets  type → IndexSet
  *   entries    start of an index, value, object key → nothing
@@ -26,7 +26,7 @@ const ENTRIES = "entries";
 /** One index of an object type, with the progress of its build. */
 export interface StoredIndex {
   readonly name: string;
-  /** The explicit version of the index, or, if it has none (`isPlain`), the version of the object type. */
+  /** The explicit version of the index. If the index has none (`isPlain`), this is the version of the object type. */
   readonly version: number;
   readonly isPlain: boolean;
   /** The common prefix of the keys of this index's entries. */
@@ -37,7 +37,7 @@ export interface StoredIndex {
   readonly next: string | undefined;
   /**
    * True if `find` may use the index. During a build this is false, with one exception: an index that was converted
-   * from feature level 3 stays usable while it is rebuilt to find the objects that it has left out.
+   * from feature level 3 stays usable during its rebuild. That rebuild finds the objects that the index has left out.
    */
   readonly isReady: boolean;
   /** The number of objects that the index build has processed. */
@@ -54,7 +54,7 @@ export interface IndexSet {
   readonly indexes: readonly StoredIndex[];
 }
 
-/** What `IndexSets` needs from `ShardData`, which contains it: the tables, and the functions that change them. */
+/** What `IndexSets` needs from its owner, `ShardData`: the tables, and the functions that change the tables. */
 export interface IndexSetsDeps {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
@@ -100,8 +100,9 @@ export class IndexSets {
   }
 
   /**
-   * Converts indexes from the format of feature level 3, and keeps their entries. That format counts the objects whose
-   * values could not be calculated, but does not list them. So an index with such objects is built again to find them.
+   * Converts indexes from the format of feature level 3, and keeps their entries. The level 3 format counts the objects
+   * whose values could not be calculated, but does not list them. So an index with such objects is built again to find
+   * them.
    */
   adopt(type: string, { version, indexes }: IndexSet): void {
     const adopted = indexes.map((index) => (index.failed === 0 ? index : { ...index, next: "", filled: 0, failed: 0 }));
@@ -165,8 +166,8 @@ export class IndexSets {
   }
 
   /**
-   * Applies one page of an index build, or of a retry for objects that were left out. It skips an object that has
-   * changed since the page was read, because that change has already indexed it.
+   * Applies one page of an index build, or of a retry for objects that were left out. If an object has changed since
+   * the page was read, the object is skipped, because that change has already indexed it.
    */
   fill({ type, starts, step, objects }: IndexPage): void {
     const indexes = this.#sets.get(type)?.indexes ?? [];
