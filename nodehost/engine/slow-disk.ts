@@ -11,26 +11,25 @@ import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer
 /** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
 const HANG_FACTOR = 20;
 /**
- * During the first slow append, at most this many leaderships are transferred as a trial of whether another host's disk
- * is really faster. The rest follow during the same append only if the trial confirms that, or if the append hangs.
+ * During the first slow append, at most this many leaderships are transferred, as a trial to see whether another host's
+ * disk is really faster. The remaining leaderships follow during the same append only if the trial confirms a faster
+ * disk, or if the append hangs.
  */
 const FIRST_TRIALS = 16;
 
 /**
  * While commands are held back before they enter the log, appends stay short even on a slow disk. The disk is then
- * compared with the peers' disks instead. A peer is ahead if it has made durable more than the fraction `share` of the
- * entries that are pending here. The disk counts as slow once a peer has been ahead at every tick for `afterMs`. Each
- * check visits all replicas, so if no peer is ahead, the next check waits for `pauseMs`.
+ * compared with the peers' disks instead. A peer is ahead if more than the fraction `share` of the entries that are
+ * pending here are already durable on that peer. The disk counts as slow once a peer has been ahead at every tick for
+ * `afterMs`. Each check visits all replicas, so if no peer is ahead, the next check waits for `pauseMs`.
  */
 const BACKLOG = { share: 3 / 4, afterMs: 1_000, pauseMs: 1_000 };
 
-/**
- * What `SlowDiskMonitor` needs from its host. `appendAgeMs` returns how long the log's append in flight has been
- * waiting, or 0 if there is none.
- */
+/** What `SlowDiskMonitor` needs from its host. */
 export interface SlowDiskPorts {
   readonly rttMs: number;
   readonly logger: Logger;
+  /** Returns how long the log's in-flight append has been waiting, or 0 if no append is in flight. */
   readonly appendAgeMs: () => number;
   /**
    * True while commands are held back before they enter the log. That keeps appends short, however slow the disk is.
@@ -38,7 +37,7 @@ export interface SlowDiskPorts {
   readonly isHoldingBack?: () => boolean;
 }
 
-/** The part of a replica that the reaction to a slow disk needs. */
+/** The part of a replica that `SlowDiskMonitor` needs. */
 export interface SlowDiskReplica {
   readonly shardId: ShardId;
   readonly working: boolean;
@@ -55,13 +54,13 @@ export interface SlowDiskReplica {
  * disk, and each transfer would only cost an election. If a transfer does not succeed within an election timeout, the
  * leader steps down.
  *
- * That evidence can mislead: on a shared disk, a peer may have finished its write just before the disk stalled for all
- * hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these shards elects a
- * leader while the append is still pending here. Votes must be durable, so such an election proves that the other disks
- * work.
+ * The comparison of the hosts can mislead: on a shared disk, a peer may have finished its write just before the disk
+ * stalled for all hosts. So only a few leaderships move at first. The remaining leaderships follow if one of these
+ * shards elects a leader while the append is still pending here. Votes must be durable, so such an election proves that
+ * the other disks work.
  *
  * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
- * then, and so does the vote for a successor: the shard would only lose its leader.
+ * then, and so does the vote for a successor. With a transfer, the shard would only lose its leader.
  */
 export class SlowDiskMonitor {
   readonly #ports: SlowDiskPorts;
@@ -72,8 +71,8 @@ export class SlowDiskMonitor {
   #checkedMs: TimeMs = 0;
   /**
    * How long the current append has been running, counting at most one tick per check. The limit keeps the disk from
-   * being blamed for a busy event loop, as in a cold start with thousands of shards, which learns late that a write has
-   * finished.
+   * being blamed for a busy event loop, which learns late that a write has finished. An example is a cold start with
+   * thousands of shards.
    */
   #waitedMs = 0;
   /** The replicas that began a leadership transfer during the current append. */
@@ -91,7 +90,8 @@ export class SlowDiskMonitor {
   #faster: ReadonlySet<Target> | undefined;
 
   /**
-   * The hosts that have been far ahead of this disk at every tick since `sinceMs`, while commands waited for the log.
+   * The hosts whose disks have been far ahead of this host's disk at every tick since `sinceMs`, while commands waited
+   * for the log.
    */
   #outrun: { readonly sinceMs: TimeMs; readonly hosts: ReadonlySet<Target> } | undefined;
   #nextBacklogCheckMs: TimeMs = 0;
@@ -108,8 +108,8 @@ export class SlowDiskMonitor {
   }
 
   /**
-   * Starts the leadership transfers that are necessary. Returns the replicas concerned, whose Raft cores now have
-   * output that the caller must process.
+   * Starts the leadership transfers that are necessary. Returns the affected replicas. Their Raft cores now have
+   * output, which the caller must process.
    */
   check<R extends SlowDiskReplica>(given: Iterable<R>, nowMs: TimeMs): R[] {
     const isHoldingBack = this.#ports.isHoldingBack?.() === true;
@@ -149,8 +149,8 @@ export class SlowDiskMonitor {
 
   /**
    * Returns how long some peer's disk has stayed far ahead of this disk, minus `BACKLOG.afterMs`. The caller treats
-   * this time like the age of one long append. That is needed while commands are held back before they enter the log,
-   * because the real appends are then too short to reveal a slow disk.
+   * this time like the age of one long append. This substitute is needed while commands are held back before they enter
+   * the log, because the real appends are then too short to reveal a slow disk.
    */
   #backlogAgeMs(replicas: Iterable<SlowDiskReplica>, nowMs: TimeMs): number {
     const { sinceMs = nowMs, hosts: before } = this.#outrun ?? {};

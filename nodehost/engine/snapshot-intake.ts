@@ -1,7 +1,7 @@
 /**
  * Receives a snapshot: stores it as a complete file, then passes it to the Raft core of its replica, which decides
- * whether to install it. Invariant: if the sending leader is deposed in the meantime, its next chunk is refused and the
- * partial file is removed (P67 in docs/internals/pitfalls.md).
+ * whether to install it. Invariant: if the sending leader is deposed in the meantime, that leader's next chunk is
+ * refused and the partial file is removed (P67 in docs/internals/pitfalls.md).
  */
 import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
@@ -22,8 +22,9 @@ export interface IncomingSnapshot {
 /**
  * Receives a snapshot, and resolves when it is durable or turns out not to be needed.
  *
- * An interrupted transfer resumes where it stopped, if the sender still has the same file. A snapshot that an on-disk
- * state machine streams must start again, because the sender no longer has the state from which the stream was made.
+ * An interrupted transfer resumes where it stopped, if the sender still has the same file. If the snapshot is streamed
+ * by an on-disk state machine, the transfer must start again, because the sender no longer has the state from which the
+ * stream was made.
  *
  * A complete file that the Raft core does not install is removed with the next snapshot, or at the next start.
  */

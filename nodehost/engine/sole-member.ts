@@ -1,7 +1,7 @@
 /**
  * Recovery after a loss of quorum: writes the log entry that makes one surviving replica the only voter of its shard.
- * Invariant: at the request of a master nothing is written unless the log still ends where the master saw it end. If
- * the log has grown, the shard has had a quorum again since the master checked.
+ * Invariant: when a master requests the recovery, the entry is written only if the log still ends where the master saw
+ * it end. If the log has grown, the shard has had a quorum again since the master checked.
  */
 
 import type { Env } from "../../shared/env/env.js";
@@ -17,7 +17,7 @@ import type { ReplicaPorts } from "./common/ports.js";
 import { appendDurably } from "./start.js";
 import { membershipAtLogEnd } from "./stopped-membership.js";
 
-/** The state of the replica's log for which the master's request is valid. */
+/** The master's request is valid only if the replica's log is in this state. */
 export interface ExpectedLog {
   readonly lineage: number;
   readonly logEnd: LogEnd;
@@ -34,8 +34,8 @@ export interface SoleMemberUpdate {
 /**
  * Creates the log entry that makes a stopped replica the only voter of its shard. Everything in its log counts as
  * committed. The entry is a membership change that removes all other members permanently and raises the lineage by one.
- * `target` is the new address of the replica, "" = unchanged. Rejects with DL_ERR_REJECTED if the replica cannot
- * continue alone.
+ * `target` is the new address of the replica, or "" to keep its address. Rejects with DL_ERR_REJECTED if the replica
+ * cannot continue alone.
  */
 export async function buildSoleMemberUpdate(
   logDb: LogDb,

@@ -16,10 +16,10 @@ const STALL_TICKS = 2;
 const ROUND_TICKS = 2;
 
 /**
- * The longest time for which a host may neither send nor answer heartbeats. It is the election timeout minus two
- * margins. The first is `ROUND_TICKS`: a busy peer checks its timeouts before it reads the messages of its latest event
- * loop iteration, so the peer counts that iteration as silence too. The second is one tick for the network, and for
- * iterations of varying length.
+ * The longest time that a host may go without sending or answering heartbeats. It is the election timeout minus two
+ * margins. The first margin is `ROUND_TICKS`: a busy peer checks its timeouts before it reads the messages of its
+ * latest event loop iteration, so the peer counts that iteration as silence too. The second margin is one tick for the
+ * network, and for iterations of varying length.
  */
 export function silenceMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;

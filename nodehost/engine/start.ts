@@ -45,14 +45,14 @@ export interface StartSpec {
    * directory of an on-disk state machine.
    */
   readonly make: ((place: MachinePlace) => Promise<StateMachineWithKind>) | undefined;
-  /** All initial members at their first start, otherwise empty. */
+  /** At the first start of an initial member, this lists all initial members. At any other start it is empty. */
   readonly initialMembers: ReadonlyMap<ReplicaId, Target>;
   readonly join: boolean;
   /**
    * Called when the state machine's disk was full during an update. The replica must then be restarted after a while.
    */
   readonly onDiskFull?: (() => void) | undefined;
-  /** Aborting it cancels the start, which then rejects with the signal's reason. */
+  /** Aborting this signal cancels the start, which then rejects with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -124,7 +124,8 @@ async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prep
   }
   const { incomplete } = ports.logDb.recovery();
   if (incomplete !== undefined) {
-    // The replica may have run here and voted. As a new replica it could vote again in the same term (P49).
+    // The replica may have run here and voted. As a new replica it could vote again in the same term (P49 in
+    // docs/internals/pitfalls.md).
     const what = `${name} may have been here, but the log lost records: ${incomplete}; use an empty directory`;
     throw new OpError("DL_ERR_DATA_LOST", what);
   }
@@ -294,8 +295,8 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
 
 /**
  * Connects a replica's state machine and log reader to the replica. The state machine and the log reader are created
- * before the replica, and call nothing until it exists. This is one object without closures, which saves memory,
- * because a host has tens of thousands of replicas.
+ * before the replica, and call nothing until the replica exists. The link is one object without closures. That saves
+ * memory, because a host has tens of thousands of replicas.
  */
 class ReplicaLink implements RsmSink, LogReadListener {
   /** Set once, when the replica is created. */

@@ -27,7 +27,8 @@ export class TurnLoop {
   readonly beats: HeartbeatFastPath;
   readonly #parts: TurnLoopParts;
   /**
-   * The replicas by their next deadline. Each replica is put back into this timer wheel after it has been processed.
+   * A timer wheel that holds the replicas by their next deadline. Each replica is put back into the wheel after it has
+   * been processed.
    */
   readonly #deadlines: DeadlineWheel<Replica>;
   readonly #counts = { ticks: 0, turns: 0, steps: 0 };

@@ -3,8 +3,8 @@
  * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
  * Requests of callers in this process survive a leader transfer: they wait here, and go to the next leader. Remote
- * callers and the object layer retry by themselves, so their requests are dropped. So are those of shard 0, because a
- * master that has lost the leadership must not submit its commands again.
+ * callers and the object layer retry by themselves, so their requests are dropped. The requests of shard 0 are dropped
+ * too, because a master that has lost the leadership must not submit its commands again.
  *
  * Invariants:
  * - Only request keys with this replica id and this incarnation count as the replica's own.
@@ -33,7 +33,7 @@ import { dropError, type QueuedProposal, type RequestState } from "./requests.js
 import { WaitingProposals } from "./waiting-proposals.js";
 
 /**
- * How often per election timeout the requests that wait for a leadership transfer are checked, in addition to the check
+ * Requests that wait for a leadership transfer are checked this many times per election timeout. They are also checked
  * in every `step` of the replica.
  */
 const CHECKS_PER_ELECTION_TIMEOUT = 10;
@@ -64,8 +64,9 @@ export interface RequestCounts {
    * a different request.
    */
   readonly nextSequence: number;
-  /** Requests that the core dropped since the replica was started. */
+  /** Number of proposals that the core has dropped since the replica was started. */
   readonly droppedProposals: number;
+  /** Number of reads that the core has dropped since the replica was started. */
   readonly droppedReads: number;
   /** The applied state includes every write that was acknowledged before this time. */
   readonly freshMs: TimeMs;
@@ -117,7 +118,7 @@ export class RequestTracker implements RequestCounts {
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
   /**
-   * Set on a follower when its leader refuses a forwarded proposal because it is transferring its leadership. It holds
+   * Set on a follower when its leader refuses a forwarded proposal because of a leadership transfer. This field holds
    * the term of the last such refusal, and the time by which that transfer must end.
    */
   #remoteTransfer: { readonly term: Term; readonly endMs: TimeMs } | undefined;
@@ -231,7 +232,7 @@ export class RequestTracker implements RequestCounts {
     const isQueueFull = this.queue.bytes + (this.#waiting?.bytes ?? 0) >= LIMITS.proposalQueueBytesMax;
     if (!isQueueFull && size + commands.length <= LIMITS.pendingRequestsMax) return undefined;
     // Rejections by a stalled or slow replica do not count as overload, because the masters must replace that replica.
-    // They would excuse its slowness if its host reported an overload.
+    // If its host reported an overload, the masters would excuse the replica's slowness.
     if (this.#owner.trouble === undefined) this.#meter.addRejected(this.#owner.shardId, commands.length, "host");
     return new OpError("DL_ERR_SYSTEM_BUSY", isQueueFull ? "the queue is full" : `${size} requests are open`);
   }
@@ -271,7 +272,8 @@ export class RequestTracker implements RequestCounts {
 
   /**
    * The last check before the Raft core gets a proposal. Returns false if the proposal was rejected because its
-   * `leaderTerm` has ended, or must wait for a leadership transfer or for earlier proposals that may be resubmitted.
+   * `leaderTerm` has ended. Also returns false if the proposal must wait, either for a leadership transfer or for
+   * earlier proposals that may be resubmitted.
    */
   #admit(proposal: QueuedProposal, mustWait: boolean): boolean {
     const { request, firstSequence, commands } = proposal;
@@ -319,9 +321,9 @@ export class RequestTracker implements RequestCounts {
     for (const { proposal, sequence, count } of this.#waiting.takeAll()) {
       const { request } = proposal;
       // Suppose that two proposals were forwarded to the leader, and its leadership transfer was aborted between them.
-      // The leader then refused only the first, and the second may be applied already. Submitting the first again would
-      // reverse their order, so it must fail. The order matters if the second is a barrier, which guarantees that no
-      // earlier proposal is applied after it.
+      // The leader then refused only the earlier proposal, and the later one may be applied already. Resubmitting the
+      // earlier proposal would reverse their order, so it must fail. The order matters if the later proposal is a
+      // barrier: no earlier proposal may be applied after a barrier.
       const isOvertaken = sequence < this.proposals.lastOrdered;
       // If only the last commands of a batch are waiting, they may be submitted only if the batch's first commands are
       // known to be applied. That is unknown after a snapshot has replaced their entries (see `skipped`).
@@ -429,8 +431,8 @@ export class RequestTracker implements RequestCounts {
   skipped(): void {
     this.#handed.skipped();
     this.window.forget(0, Number.POSITIVE_INFINITY);
-    // The outcome of the pending proposals may never be known. Later proposals wait for those that can be submitted
-    // again, so clear that mark.
+    // The outcome of the pending proposals may never be known. Clear their `resubmittable` mark, because later
+    // proposals wait for proposals that have this mark.
     for (const request of this.proposals.open()) request.resubmittable = undefined;
   }
 
@@ -466,8 +468,8 @@ export class RequestTracker implements RequestCounts {
 }
 
 /**
- * Notifies requests when their proposals are committed, before they are applied. This looks at every committed entry,
- * so it only runs on hosts that were opened with `notifyCommit`, and while a request waits for its commit.
+ * Notifies requests when their proposals are committed, before they are applied. This function looks at every committed
+ * entry, so it runs only if the host was opened with `notifyCommit`, or while a request waits for its commit.
  */
 function tellCommitted(
   blocks: readonly EntryBlock[],

@@ -55,8 +55,8 @@ export interface QueuedProposal {
 
 /**
  * Creates the `QueuedProposal` of every new request. An object literal would be slower: proposals live until they are
- * applied, so V8 would start to allocate them in the old generation, from where they keep their commands alive until
- * the next full garbage collection.
+ * applied, so V8 would start to allocate them in the old generation. From there, the proposals keep their commands
+ * alive until the next full garbage collection.
  */
 export class NewProposal implements QueuedProposal {
   readonly request: RequestState;
@@ -89,7 +89,7 @@ export class RequestState {
   /** @internal Sequence number of the request's first command; set by PendingProposals. */
   firstSequence = 0;
   /**
-   * @internal True if this request retries a proposal of a client session whose earlier attempt ended with an unknown
+   * @internal True if this request retries a client session's proposal, and the earlier attempt ended with an unknown
    * outcome. A refusal of this attempt does not show whether the earlier attempt was applied.
    */
   repeats = false;
@@ -104,7 +104,7 @@ export class RequestState {
   awaitsTransfer = false;
   /** @internal If not 0, the proposal is appended only while this replica is the leader of this term. */
   leaderTerm: Term = 0;
-  /** @internal The proposal, kept while the request is pending if it may have to be submitted again. */
+  /** @internal Holds the proposal while the request is pending, if the proposal may have to be submitted again. */
   resubmittable: QueuedProposal | undefined;
   /**
    * @internal True if the caller has made sure that the command adds no data beyond a little bookkeeping. See
@@ -112,8 +112,8 @@ export class RequestState {
    */
   onlyDeletes = false;
   /**
-   * @internal If set, `completed` and `committed` of a refused request resolve only after this promise does. That keeps
-   * a caller's retry loop from blocking the event loop (api/refusal-pace.ts).
+   * @internal If set, a refused request's `completed` and `committed` promises resolve only after `toldAfter` has
+   * resolved. The delay keeps a caller's retry loop from blocking the event loop (api/refusal-pace.ts).
    */
   toldAfter: Promise<void> | undefined;
   #outcome: RequestResult | undefined;
@@ -221,8 +221,8 @@ export class RequestState {
   }
 
   /**
-   * @internal Fails the request because this number of its commands were certainly not appended. If that is only a part
-   * of a batch, the other commands may be in the log, so the outcome is unknown.
+   * @internal Fails the request because some or all of its commands were certainly not appended; `commands` says how
+   * many. If they are only a part of a batch, the other commands may be in the log, so the outcome is unknown.
    */
   drop(commands: number, error: OpError): boolean {
     if (commands === this.count) return this.fail("dropped", error);
@@ -254,8 +254,8 @@ export function timeoutError(kind: RequestKind, shardId: number): OpError {
 }
 
 /**
- * The error for a request that the core dropped, and that was certainly not appended. `waiting` says what the replica
- * waits for.
+ * Returns the error for a request that the core dropped. Such a request was certainly not appended. `waiting` says what
+ * the replica waits for.
  */
 export function dropError(reason: DropReason, waiting = ""): OpError {
   switch (reason) {

@@ -1,6 +1,6 @@
 /**
- * The proposals of callers in this process that wait for the end of a leader transfer. Some have not been passed to the
- * Raft core yet, and others were passed to it and dropped.
+ * Holds the proposals that wait for the end of a leader transfer. Their callers are in this process. Some proposals
+ * have not been passed to the Raft core yet, and others were passed to it and dropped.
  *
  * Invariants:
  * - The commands here are in no log, and never will be under their former sequence numbers. Submitting them again
@@ -14,11 +14,11 @@ import { dropError, type QueuedProposal, type RequestState } from "./requests.js
 /** A proposal, or the rest of a batch, that waits for the end of a leadership transfer. */
 export interface WaitingProposal {
   readonly proposal: QueuedProposal;
-  /** The sequence that the first waiting command had. */
+  /** The former sequence number of the first waiting command. */
   sequence: number;
   /**
    * Number of waiting commands. It can be less than the batch's size: if a batch spans several blocks of log entries,
-   * some of them may have been appended already.
+   * some of these blocks may have been appended already.
    */
   count: number;
 }
@@ -44,7 +44,7 @@ export class WaitingProposals {
     return this.#deadlineMs;
   }
 
-  /** Adds `count` commands of the proposal, the first of which had `sequence`. */
+  /** Adds `count` commands of the proposal. `sequence` is the former sequence number of the first of them. */
   add(proposal: QueuedProposal, sequence: number, count: number): void {
     const { request } = proposal;
     let entry = this.#waiting.get(request);

@@ -1,6 +1,7 @@
 /**
- * Keeps log compaction from removing the entries that follow a snapshot which is sent to another member. Without them a
- * receiver would need another snapshot, and a shard under steady writes might never be repaired.
+ * When a snapshot is sent to another member, keeps log compaction from removing the entries after that snapshot.
+ * Without these entries a receiver would need another snapshot, and a shard under steady writes might never be
+ * repaired.
  *
  * Invariant: the log is kept for a receiver while its snapshot is sent, and afterwards as long as its lag shrinks,
  * until it has caught up. The owner calls `clear` before the retained entries would make the log refuse a write.
@@ -12,15 +13,15 @@ import type { RaftStatus } from "../../raft/types.js";
 const GAIN_TIMEOUTS = 20;
 
 interface Pin {
-  /** The receiver has or gets all entries up to this one. */
+  /** The receiver has, or is getting, all entries up to this index. */
   index: Index;
   /** The deadline by which the receiver must have reduced its lag; Infinity while its snapshot is being sent. */
   untilMs: TimeMs;
   /** The number of entries that the receiver lacked when `untilMs` was set. */
   gap: number;
   /**
-   * The current catch-up round: the last index of the log at `beganMs`, which the receiver has to reach. Rounds begin
-   * only after the snapshot has been sent.
+   * The current catch-up round. The receiver has to reach `last`, which was the log's last index at `beganMs`. Rounds
+   * begin only after the snapshot has been sent.
    */
   round?: { readonly last: Index; readonly beganMs: TimeMs };
 }
@@ -30,7 +31,7 @@ export interface LogPinsPorts {
   now(): TimeMs;
   status(): Pick<RaftStatus, "last" | "peers">;
   electionTimeoutMs(): number;
-  /** The entries that a receiver needs are no longer retained, so it will need another snapshot. */
+  /** Called when the entries that a receiver needs are no longer retained. The receiver will need another snapshot. */
   onBehind(to: ReplicaId, why: string): void;
 }
 
@@ -79,7 +80,7 @@ export class LogPins {
   /**
    * Forgets the receivers that have caught up. Progress is measured in rounds: a round ends when the receiver has all
    * entries that the log had at the start of the round. A receiver has caught up if a round took at most one election
-   * timeout (Raft thesis, 4.2.1). Call it as the log grows.
+   * timeout (Raft thesis, 4.2.1). Call this method as the log grows.
    */
   review(): void {
     if (this.#pins.size === 0) return;

@@ -1,6 +1,6 @@
 /**
- * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that the
- * state machine writes while it is read. log-pins.ts keeps the entries that the receiver needs after the snapshot.
+ * Sends the snapshots of one replica: the newest snapshot file or, for an on-disk state machine, a stream that is read
+ * while the state machine writes it. log-pins.ts keeps the entries that the receiver needs after the snapshot.
  */
 
 import type { Env } from "../../../shared/env/env.js";
@@ -20,7 +20,7 @@ import { isBusy } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
 /**
- * The longest pause before sending again to a receiver that had no disk space, in election timeouts. The pause is
+ * The longest pause, in election timeouts, before sending again to a receiver that had no disk space. The pause is
  * limited because it also delays the receiver's recovery.
  */
 const DISK_FULL_TIMEOUTS_MAX = 8;
@@ -128,8 +128,8 @@ export class SnapshotOutbox {
         const isFull = isOpError(error) && error.code === "DL_ERR_DISK_FULL";
         if (isFull || damage !== undefined) this.#backOff(to, backoff);
         this.#failed(to, sending.index, error);
-        // `#damaged` reports a damaged snapshot file. Skip it for an on-disk state machine, which streams its own data,
-        // so the damage is not in such a file.
+        // `#damaged` reports a damaged snapshot file. Skip the report for an on-disk state machine: it streams its own
+        // data, so the damage is not in a snapshot file.
         if (isDamage(error) && !onDisk) this.#damaged(newest, errorText(error));
       },
     );

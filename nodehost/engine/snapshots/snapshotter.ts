@@ -20,7 +20,7 @@ import { SnapshotOutbox, type SnapshottingReplica } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
 export interface SnapshotOptions {
-  /** Number of entries covered by the snapshot that stay in the log, instead of the configured overhead. */
+  /** How many of the entries that the snapshot covers stay in the log. Overrides the configured overhead. */
   readonly compactionOverhead?: number;
   /** Also writes a complete copy into this new directory, for an import elsewhere (see `importSnapshot`). */
   readonly exportPath?: string;
@@ -36,24 +36,28 @@ export class Snapshotter {
   #cancel: AbortController | undefined;
   #outbox: SnapshotOutbox | undefined;
   #newest: SnapshotMeta | undefined;
-  /** Index of the newest snapshot from a leader with which the log was replaced, even if it is not restored yet. */
+  /**
+   * A leader's snapshot can replace the log. This is the index of the newest snapshot that did so, even if that
+   * snapshot is not restored yet.
+   */
   #installedIndex: Index = 0;
   #saving = false;
   #nextAt: Index;
-  /** The applied index and the value of `#replayBytes` when the last snapshot was begun or restored. */
+  /** The applied index when the last snapshot was begun or restored. */
   #markIndex: Index;
+  /** The value of `#replayBytes` when the last snapshot was begun or restored. */
   #markBytes = 0;
   /** The state machine's `enqueuedBytes` when the last snapshot was begun or restored. */
   #markEnqueuedBytes = 0;
   /** The value of `#replayBytes` at which `#isLogLong` next compares the size of the log with the size of the state. */
   #compareAtBytes: number = LIMITS.snapshotLogBytesMin;
   /**
-   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). How far such a reader may
-   * lag is a number of entries. So once this is set, snapshots and compaction go by entries alone, and ignore the log's
-   * size in bytes. The exception is `relieve`, which still compacts the log when the host needs the space.
+   * Set when the application first reads the log (requests/log-query.ts, api/log-reader.ts). The allowed lag of such a
+   * reader is measured in entries. So once this flag is set, snapshots and compaction count only entries, and ignore
+   * the log's size in bytes. The exception is `relieve`, which still compacts the log when the host needs the space.
    */
   hasLogReader = false;
-  /** Index of the last snapshot from a leader that was refused because the disk had no space for it. */
+  /** Index of the last snapshot that a leader sent and this replica refused for lack of disk space. */
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
@@ -79,7 +83,7 @@ export class Snapshotter {
     return this.#replica.rsm.enqueuedBytes - this.#markEnqueuedBytes;
   }
 
-  /** Resolves when the removals of older snapshots that have begun are done. Never rejects. */
+  /** Resolves when the removals that are in progress have finished deleting older snapshots. Never rejects. */
   get pruning(): Promise<void> | undefined {
     return this.#pruning;
   }
@@ -112,9 +116,9 @@ export class Snapshotter {
   }
 
   /**
-   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2).
-   * Counting entries, as `snapshotEntries` does, does not bound the replay time, because an entry may have many
-   * commands or one large command. If the user has set `snapshotEntries`, only that setting applies.
+   * True if replaying the log since the last snapshot would take longer than loading the state (Raft thesis, 5.1.2). An
+   * entry count such as `snapshotEntries` does not bound the replay time, because an entry may have many commands or
+   * one large command. If the user has set `snapshotEntries`, only that setting applies.
    */
   #isLogLong(): boolean {
     const bytes = this.#replayBytes();
@@ -205,8 +209,8 @@ export class Snapshotter {
   }
 
   /**
-   * Opens a stream of the current state, which is also recorded as a snapshot here. The caller must close it. Rejects
-   * with DL_ERR_NO_SNAPSHOT if nothing was ever applied.
+   * Opens a stream of the current state, and also records that state as a snapshot on this replica. The caller must
+   * close the stream. Rejects with DL_ERR_NO_SNAPSHOT if nothing was ever applied.
    */
   async open(options: SnapshotOptions): Promise<SnapshotStream> {
     try {
@@ -243,7 +247,7 @@ export class Snapshotter {
   async relieve(dropsOlder = false): Promise<void> {
     const newest = this.#newest;
     const pinned = newest === undefined ? 0 : this.#bound(newest.index + 1);
-    // While a receiver needs the entries after the newest snapshot, another snapshot would free none.
+    // While a receiver needs the entries after the newest snapshot, another snapshot would free no entries.
     if (newest !== undefined && pinned <= newest.index) {
       if (pinned >= this.#replica.raft.status().first) return await this.#giveUp(newest, pinned);
       throw new OpError("DL_ERR_SYSTEM_BUSY", "the log is kept for a member that catches up");
@@ -345,10 +349,11 @@ export class Snapshotter {
   }
 
   /**
-   * Number of entries covered by this snapshot that stay in the log. By default that is `compactionOverhead`, but also
-   * bounded by the entries' size in bytes. A member that is further behind than this bound gets the snapshot, which is
-   * cheaper than replaying the entries. The bound does not apply if the user has set `compactionOverhead`, if the
-   * replica has a log reader, or if `entryBytes` is 0, as it is for custom state machines.
+   * Returns how many of the entries that this snapshot covers stay in the log. By default the number is
+   * `compactionOverhead`, but it is also bounded by the entries' size in bytes. A member that is further behind than
+   * this bound gets the snapshot, which is cheaper than replaying the entries. The bound does not apply if the user has
+   * set `compactionOverhead`, if the replica has a log reader, or if `entryBytes` is 0, as it is for custom state
+   * machines.
    */
   #overheadOf(options: SnapshotOptions, entryBytes: number): number {
     const { config } = this.#replica;
