@@ -1,7 +1,7 @@
 /**
- * Checks the connections between this host and its peers, even if they share no shard: it keeps a connection to a few
- * registered hosts and reports which of them accept it. Masters cannot see a wrong certificate or a firewall between
- * two hosts, because they reach all hosts through NATS.
+ * Checks the connections between this host and its peers, even if they share no shard: this host keeps a connection to
+ * a few registered hosts, and reports which of them accept the connection. Masters cannot see a wrong certificate or a
+ * firewall between two hosts, because the masters reach all hosts through NATS.
  *
  * Each host connects to the `CONTACTS` hosts that follow it in the order of host ids, so each host also receives the
  * same number of connections. Invariant: the cost does not grow with the size of the deployment, and a host without

@@ -1,6 +1,6 @@
 /**
  * The transport's handler: filters what arrives from other hosts before the engine gets it. PeerRegister decides which
- * peers are accepted. Their messages wait until the peer's incarnation is durably recorded here.
+ * peers are accepted. An accepted peer's messages wait until its incarnation is durably recorded on this host.
  *
  * A peer refuses the connection if it has seen a newer incarnation of this data directory, or a later position of this
  * directory's log. Invariant: a single such refusal stops all replicas in this directory permanently. The directory is
@@ -152,7 +152,7 @@ export class PeerGate implements TransportHandler {
 
   /**
    * Handles a handshake from another process with this host's identity. The process that started later is assumed to
-   * run on a copied data directory, and stops its replicas. If neither is later, the peers decide.
+   * run on a copied data directory, and stops its replicas. If neither process started later, the peers decide.
    */
   #handleTwin(hello: Hello): void {
     const { peers, env } = this.#options;

@@ -87,8 +87,8 @@ export class PeerFeatureLevels {
   }
 
   /**
-   * Builds the error that refuses a peer whose feature level is too low. `version` is undefined if the peer reports
-   * none, like hosts before 0.3.
+   * Builds the error that refuses a peer whose feature level is too low. `version` is undefined if the peer reports no
+   * version, as is the case for hosts older than 0.3.
    */
   refusal(peer: Target, version?: string): OpError {
     const required = this.#rules.requiredLevel();
@@ -98,8 +98,8 @@ export class PeerFeatureLevels {
   }
 
   /**
-   * True if the peer supports the required feature level. Also true for an unknown peer, which its handshake will
-   * check.
+   * True if the peer supports the required feature level. Also true for an unknown peer, whose level will be checked in
+   * its handshake.
    */
   mayTalkTo(target: HostId | Target): boolean {
     const level = this.#levels.get(target);

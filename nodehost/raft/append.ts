@@ -1,4 +1,4 @@
-/** Appends entries to the leader's log. No other code extends that log (R11). */
+/** Appends entries to the leader's log. No other code extends that log (R11 in test/sim/raft/invariants). */
 import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { RaftState } from "./state.js";
 

@@ -1,6 +1,6 @@
 /**
- * Records why this replica cannot lead or follow, as reported by other members. For diagnosis only: no rule depends on
- * it. nodehost/engine/common/leaderless.ts adds what the host knows about the members' hosts.
+ * Records why this replica cannot lead or follow, as reported by other members. The reason is for diagnosis only: no
+ * rule depends on it. nodehost/engine/common/leaderless.ts adds what the host knows about the members' hosts.
  */
 
 import { isWitnessSnapshot, type LogAheadMessage, type Message, MessageType } from "../../shared/raft/message.js";
@@ -38,14 +38,18 @@ export function recordVoteResponse(s: RaftState, { type, from }: Message): void 
   if (s.voterIds.includes(from)) s.answeredMs.set(from, s.nowMs);
 }
 
-/** Returns since when no leader is known, and when each voter last answered. Undefined while a leader is known. */
+/**
+ * Returns the time since which this replica has known no leader, and the time of each voter's last answer. Undefined
+ * while a leader is known.
+ */
 export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }: RaftState): Leaderless | undefined {
   return leaderId === 0 ? { sinceMs, answeredMs: new Map(answeredMs) } : undefined;
 }
 
 /**
- * Sets `blockedReason` if the leader takes this replica for a witness although it has data, or the reverse. In both
- * cases this replica rejects the leader's entries and snapshots as malformed.
+ * Sets `blockedReason` if the leader treats this replica as a witness although the replica has data, or treats it as a
+ * member with data although it is a witness. In both cases this replica rejects the leader's entries and snapshots as
+ * malformed.
  */
 export function recordWitnessMismatch(s: RaftState, m: Message): void {
   if (m.to !== s.id || m.shardId !== s.shardId || m.from === s.id) return;

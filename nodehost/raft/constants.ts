@@ -11,14 +11,17 @@ export const BUSY_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;
 export const WAITING_MESSAGES_MAX = 1024;
 /** Maximum number of unconfirmed heartbeat rounds for ReadIndex. Further reads wait until a new round can start. */
 export const READ_ROUNDS_MAX = 64;
-/** Maximum number of ReadIndex requests that a leader keeps open, and that a follower remembers having forwarded. */
+/**
+ * Maximum number of ReadIndex requests that a leader keeps open. The same limit applies to the forwarded requests that
+ * a follower remembers.
+ */
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
 /** Maximum size of `noticesSentMs`, the map that rate-limits RemovedNotice and Superseded messages. */
 export const NOTICES_MAX = 1024;
 /**
  * Heartbeat interval, in election timeouts, of a leader that has lost contact with its quorum but does not step down. A
- * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that followers that
- * still get the heartbeats time out and can elect another leader.
+ * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that a follower times
+ * out even if it still gets the heartbeats. The followers can then elect another leader.
  */
 export const ISOLATED_HEARTBEAT_TIMEOUTS = 3;
 /** A leader abandons a snapshot stream that has not ended after this number of election timeouts. */

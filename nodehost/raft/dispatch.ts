@@ -192,8 +192,8 @@ function call<T extends MessageType>(
 }
 
 /**
- * Applies Raft's term rule: adopts a higher term, answers or ignores a message of a lower one. Returns true if the
- * message must still be handled in its term.
+ * Applies Raft's term rule: adopts a higher term, and answers or ignores a message that has a lower term. Returns true
+ * if the message must still be handled in its term.
  */
 function passesTermRule(s: RaftState, m: Message): boolean {
   if ((m.type === MessageType.Vote && !m.transfer) || m.type === MessageType.PreVote) {
@@ -224,8 +224,8 @@ function isCampaign(s: RaftState): boolean {
 }
 
 /**
- * Tells an outdated leader or candidate the current term, so that it rejoins (P16), and tells the sender of a forwarded
- * proposal whether it can retry.
+ * Tells an outdated leader or candidate the current term, so that it rejoins (P16 in docs/internals/pitfalls.md). Also
+ * tells the sender of a forwarded proposal whether it can retry.
  */
 function answerLowerTerm(s: RaftState, m: Message): void {
   if (m.type === MessageType.PreVote) refusePreVote(s, m.from);

@@ -1,6 +1,7 @@
 /**
  * Decides what must be written, and what can be sent once it is durable. Votes and acknowledgements are never stored as
- * messages: they are derived from the durable state after `persisted` (P07–P10, R9, R10).
+ * messages: they are derived from the durable state after `persisted` (P07–P10 in docs/internals/pitfalls.md; R9 and
+ * R10 in test/sim/raft/invariants).
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import { sendPendingVote, tallyVotes, voteIsDurable } from "./election.js";

@@ -1,7 +1,8 @@
 /**
  * Elections: pre-vote, vote, and their responses. A replica votes at most once per term, only for a candidate whose log
  * is at least as complete as its own, and the vote counts only when it is durable (P07, R3, R10). Campaigns do not
- * disturb a live leader, unless it asked for them with TimeoutNow (P15, P18).
+ * disturb a live leader, unless that leader asked for a campaign with TimeoutNow (P15, P18). P numbers refer to
+ * docs/internals/pitfalls.md, and R numbers to test/sim/raft/invariants.
  */
 
 import {
@@ -31,9 +32,9 @@ import type { RaftState } from "./state.js";
 import { expectSuccessor } from "./transfer.js";
 
 /**
- * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. While a read lease that this replica
- * granted to a leader may still be valid (lease.ts), the replica must not vote even for itself, and waits another
- * election timeout instead.
+ * Starts a campaign, with a pre-vote first if configured. Requires `canCampaign`. This replica may have granted a read
+ * lease to a leader (lease.ts). While that lease may still be valid, the replica must not vote even for itself, and
+ * waits another election timeout instead.
  */
 export function startElection(s: RaftState): void {
   if (isBoundByLease(s)) {
@@ -81,9 +82,9 @@ export function tallyVotes(s: RaftState): void {
 }
 
 /**
- * Leader stickiness: true if this replica must ignore the candidate. A follower does so if it was in contact with a
- * leader within an election timeout. A leader does so if it uses check-quorum, because it would have stepped down had
- * it lost its quorum.
+ * Leader stickiness: true if this replica must ignore the candidate. A follower ignores it if the follower was in
+ * contact with a leader within an election timeout. A leader ignores it if check-quorum is on, because a leader that
+ * had lost its quorum would have stepped down.
  */
 export function isLeaderSticky(s: RaftState, candidate: ReplicaId): boolean {
   if (s.role === "leader") return s.config.checkQuorum;

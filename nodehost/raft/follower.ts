@@ -21,7 +21,10 @@ import { send, sendHeartbeatResp } from "./send.js";
 import type { RaftState } from "./state.js";
 import { canDecodeConfigChanges } from "./validate.js";
 
-/** Accepts the sender as the leader of the current term. Returns false if another replica already is. */
+/**
+ * Accepts the sender as the leader of the current term. Returns false if another replica is already known as the leader
+ * of this term.
+ */
 export function follow(s: RaftState, leaderId: ReplicaId): boolean {
   if (s.leaderId !== 0 && s.leaderId !== leaderId) {
     s.counters.contradictory += 1;
@@ -135,8 +138,8 @@ function sendAck(s: RaftState, index: Index): void {
 }
 
 /**
- * Handles a snapshot from the leader, whose files are already durable on this host. Resets the log to the snapshot,
- * unless the snapshot is not newer than the commit index (P32) or the log already contains its last entry.
+ * Handles a snapshot from the leader. The snapshot's files are already durable on this host. Resets the log to the
+ * snapshot, unless the snapshot is not newer than the commit index (P32) or the log already contains its last entry.
  */
 export function handleInstallSnapshot(s: RaftState, m: InstallSnapshotMessage): void {
   const { snapshot: meta } = m;

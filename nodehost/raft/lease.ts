@@ -2,7 +2,7 @@
  * Lease reads, off by default: while a quorum of the voters has promised not to vote, no other member can be elected.
  * Only this leader can commit entries then, so its commit index is a valid read index without a heartbeat round.
  *
- * This is safe only if (R24):
+ * This is safe only if all of the following hold (R24 in test/sim/raft/invariants):
  * - A promise survives a restart: a starting replica assumes that it has made one (state.ts).
  * - The leader counts a promise from when it sent the request, not from the response.
  * - A voter keeps its promise even when it no longer knows the leader.
@@ -45,8 +45,9 @@ export function askForLease(s: RaftState): void {
 }
 
 /**
- * Grants the leader a lease: this replica promises not to vote during one election timeout. It already knows the sender
- * as its leader from the heartbeat that precedes this message. A member with lease reads disabled does not answer.
+ * Grants the leader a lease: this replica promises not to vote during one election timeout. A heartbeat precedes this
+ * message, so this replica already knows that the sender is its leader. A member with lease reads disabled does not
+ * answer.
  */
 export function handleLeaseAsk(s: RaftState, m: LeaseAskMessage): void {
   if (m.from !== s.leaderId || !usesLease(s)) return;
@@ -69,8 +70,8 @@ export function handleLeaseGrant(s: RaftState, m: LeaseGrantMessage): void {
 }
 
 /**
- * Returns when the leader's lease expires, which is when less than a quorum is still bound not to vote. The time is in
- * the past if there is no lease, and infinite for the only voter of a shard.
+ * Returns when the leader's lease expires, which is when the voters that are still bound by their promise not to vote
+ * no longer form a quorum. The time is in the past if there is no lease, and infinite for the only voter of a shard.
  */
 export function leaseUntilMs(s: RaftState): TimeMs {
   if (s.role !== "leader" || s.leaseBarred || !usesLease(s)) return NEVER;

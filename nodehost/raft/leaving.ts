@@ -16,8 +16,8 @@ export function isRemovingSelf(s: RaftState): boolean {
 }
 
 /**
- * Index of the unapplied membership change that removes this replica. 0 if there is none, or if it will be refused
- * because no voter would be left.
+ * Index of the unapplied membership change that removes this replica. 0 if there is none, or if the change will be
+ * refused because no voter would be left.
  */
 export function pendingSelfRemovalIndex(s: RaftState): Index {
   const index = s.log.pendingConfigs.at(-1);

@@ -1,7 +1,8 @@
 /**
- * Tracks the applied membership, and rejects messages from removed replicas (P15, P58) and from outdated lineages
- * before their term is examined. Such a sender gets a RemovedNotice or a Superseded message, which tells it that it is
- * no longer a member. Membership changes take effect when they are applied.
+ * Tracks the applied membership, and rejects messages from removed replicas (P15 and P58 in docs/internals/pitfalls.md)
+ * and from outdated lineages. These messages are rejected before their term is examined. Such a sender gets a
+ * RemovedNotice or a Superseded message, which says that the sender is no longer a member. Membership changes take
+ * effect when they are applied.
  */
 
 import {
@@ -119,7 +120,7 @@ export function isOutdatedLineage(s: RaftState, m: Message): boolean {
 
 /**
  * Handles a notice that this replica was removed, or that its lineage is outdated. A notice counts only if it comes
- * from a member, whatever its term, and is never answered.
+ * from a member. The notice's term does not matter, and a notice is never answered.
  */
 export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededMessage): void {
   if (m.lineage < s.lineage || roleOf(s.membership, m.from) === undefined) return;

@@ -1,8 +1,8 @@
 /**
  * Limits the size of the entries in memory that are not yet both applied and durable, so that a slow state machine or
- * disk slows down its clients instead of filling the memory of all hosts. Invariant (R23): the leader appends no client
- * entry while its memory or that of a voter is above the limit. Membership changes are always accepted, because a
- * repair must not wait for the load to decrease.
+ * disk slows down its clients instead of filling the memory of all hosts. Invariant (R23 in test/sim/raft/invariants):
+ * the leader appends no client entry while its own memory use or a voter's memory use is above the limit. Membership
+ * changes are always accepted, because a repair must not wait for the load to decrease.
  */
 import { type MemoryReportMessage, MessageType } from "../../shared/raft/message.js";
 import { send } from "./send.js";

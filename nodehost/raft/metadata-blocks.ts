@@ -11,8 +11,8 @@ interface Sealing {
 
 /**
  * A cache of the metadata version of each block, which is what witnesses receive. In that version, only membership
- * changes keep their data. It is created only once for all witnesses and retries, and is kept while the block is in
- * memory.
+ * changes keep their data. A block's metadata version is created only once for all witnesses and retries, and is kept
+ * while the block is in memory.
  */
 export class MetadataBlocks {
   /** Created lazily, because most shards have no witness. */

@@ -1,7 +1,7 @@
 /**
  * A leader's record of one peer: how much of the peer's log matches, which messages are unacknowledged, and how the
- * peer gets entries. Invariants (R14): match < next, match never decreases, and the in-flight window is exceeded by at
- * most one message.
+ * peer gets entries. Invariants (R14 in test/sim/raft/invariants): match < next, match never decreases, and the
+ * in-flight window is exceeded by at most one message.
  */
 import type { Index, ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { PeerStatus } from "./types.js";
@@ -13,8 +13,8 @@ interface Sent {
 }
 
 /**
- * Replicate messages that are sent and not yet acknowledged. It usually holds at most one message, so it is a plain
- * linked list.
+ * Replicate messages that are sent and not yet acknowledged. There is usually at most one such message, so this class
+ * is a plain linked list.
  */
 class Inflight {
   #oldest: Sent | undefined;
@@ -87,7 +87,10 @@ export class Progress {
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** How long the peer last took to acknowledge the newest entries, capped at a quarter of an election timeout. */
   answerMs: TimeMs = 0;
-  /** A non-voting member has acknowledged a snapshot that its state machine has not restored yet. */
+  /**
+   * True if the peer is a non-voting member and has acknowledged a snapshot that its state machine has not restored
+   * yet.
+   */
   restoring = false;
   /** Commit index in the last Replicate to this peer. */
   commitSent: Index = 0;
@@ -148,7 +151,10 @@ export class Progress {
     this.inflight.reset();
   }
 
-  /** Raises the match index to `index`, and returns true if it rose. Outdated acknowledgements change nothing (P43). */
+  /**
+   * Raises the match index to `index`, and returns true if it rose. Outdated acknowledgements change nothing (P43 in
+   * docs/internals/pitfalls.md).
+   */
   acknowledge(index: Index): boolean {
     if (index <= this.match) return false;
     this.match = index;

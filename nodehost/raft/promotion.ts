@@ -46,7 +46,7 @@ export function beginPromotion(s: RaftState, id: ReplicaId, policy: PromotionPol
 }
 
 /**
- * Ends the promotions whose result a membership change has decided, and starts the automatic promotions that are due.
+ * Ends each promotion if a membership change has decided its result, and starts the automatic promotions that are due.
  * Call this on a leader after an election and after each membership change.
  */
 export function recheckPromotions(s: RaftState): void {
@@ -90,8 +90,8 @@ export function advancePromotion(s: RaftState, peer: Progress): void {
 }
 
 /**
- * Appends the promotion, unless another change is pending or the promotion is unsafe. The next successful catch-up
- * round then tries again.
+ * Appends the promotion, unless another change is pending or the promotion is unsafe. In those cases, the next
+ * successful catch-up round tries again.
  */
 function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void {
   if (isTransferring(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
@@ -109,7 +109,7 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
   promotion.appendedAt = s.log.last;
 }
 
-/** True if `change` would promote a member that is silent, restores a snapshot, or lags by more than the limit. */
+/** True if `change` would promote a member that is silent, is restoring a snapshot, or lags by more than the limit. */
 export function isPrematurePromotion(s: RaftState, change: ConfigChange): boolean {
   if (change.kind !== "addVoter" || !s.membership.nonVotings.has(change.replicaId)) return false;
   if (!isPeerReachable(s, change.replicaId) || s.peer(change.replicaId).restoring) return true;
@@ -158,7 +158,7 @@ function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: P
   s.out.promotions = pushOrCreate(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
 }
 
-/** Returns the progress of each promotion of a non-voting member that this leader tracks. */
+/** Returns the progress of each promotion (from non-voting member to voter) that this leader tracks. */
 export function promotionStatus(s: RaftState): PromotionStatus[] {
   const all: PromotionStatus[] = [];
   for (const [replicaId, { goodRounds, appendedAt, gaveUp, deadlineMs, policy }] of s.promotions) {

@@ -1,7 +1,8 @@
 /**
  * Routes proposals: a leader appends them, a follower forwards them to the leader, and without a leader they are
  * dropped. A proposal is reported as dropped only if it was not appended and never will be. A leader appends a
- * forwarded proposal at most once, and none while it transfers its leadership (P19).
+ * forwarded proposal at most once, and appends no forwarded proposal while it transfers its leadership (P19 in
+ * docs/internals/pitfalls.md).
  */
 import { type BlockBody, EntryType, singleEntryBody } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
@@ -83,10 +84,10 @@ export function handlePropose(s: RaftState, m: ProposeMessage): void {
 }
 
 /**
- * Handles a proposal that was forwarded in a term in which this replica was leader, but arrives after this replica has
- * stepped down. A proposal that this replica has not seen before was not appended and never will be. So it is refused,
- * and the client can retry immediately. If the same proposal already arrived during that term, its outcome is unknown,
- * and it is not answered.
+ * Handles a forwarded proposal that arrives after this replica has stepped down. The proposal was sent in a term in
+ * which this replica was the leader. A proposal that this replica has not seen before was not appended and never will
+ * be. So it is refused, and the client can retry immediately. If the same proposal already arrived during that term,
+ * its outcome is unknown, and it is not answered.
  */
 export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
   if (s.ledBefore?.term === m.term && isNew(s, s.ledBefore.seen, m)) refuse(s, m, "leaderChanged");

@@ -2,11 +2,11 @@
  * Quiescence of idle shards: the leader stops its heartbeats and the other members stop their election timers, while
  * their hosts monitor each other instead of every shard (nodehost/engine).
  *
- * Invariants (R21):
+ * Invariants (R21 in test/sim/raft/invariants):
  * - The log of a quiesced replica is completely committed and durable, and nothing is in progress.
  * - A member quiesces only under the leader of its own term, at exactly the index in the message.
- * - A leader that wakes contacts its members within a heartbeat interval; any other member starts a whole election
- *   timeout.
+ * - A leader that wakes contacts its members within a heartbeat interval; any other member that wakes restarts its
+ *   election timer with a full timeout.
  */
 
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
@@ -39,9 +39,10 @@ function isIdle(s: RaftState): boolean {
 
 /**
  * Quiesces an idle shard if possible, which stops its heartbeats and election timers. Returns whether it did. `hostOf`
- * describes the host of each member. Each member must be in one of two states. Either it is in contact, has the whole
- * log, and runs on a host that monitors this host. Or both the member and its host are silent. A silent member on a
- * live host prevents quiescence: it would miss the Quiesce message, and nobody would notice when it starts later.
+ * describes the host of each member. Each member must be in one of two states: (a) it is in contact, has the whole log,
+ * and runs on a host that monitors this host; or (b) both the member and its host are silent. A silent member on a live
+ * host prevents quiescence: the member would miss the Quiesce message, and nobody would notice when the member starts
+ * later.
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
   if (!isQuiesceDue(s)) return false;
@@ -94,9 +95,9 @@ export function endsQuiescence(s: RaftState, m: Message): boolean {
 
 /**
  * Ends quiescence. Called when the engine suspects that a member's host has failed, and on any input except a late
- * response. A leader sends heartbeats immediately and gives its peers time to answer; any other member starts a whole
- * election timeout. Reads need no special rule, because the leader then confirms them with a heartbeat round in its
- * term.
+ * response. A leader sends heartbeats immediately and gives its peers time to answer; any other member restarts its
+ * election timer with a full timeout. Reads need no special rule, because the leader then confirms them with a
+ * heartbeat round in its term.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;

@@ -1,7 +1,7 @@
 /**
  * Updates that the log store is writing, oldest first. A truncation at index i lowers the last index of every pending
- * write to i − 1. Otherwise the late completion of a write of replaced entries would count for the new entries at the
- * same indexes (P10).
+ * write to i − 1. Otherwise a write of the old entries could complete late, and would count for the new entries that
+ * have replaced them at the same indexes (P10 in docs/internals/pitfalls.md).
  */
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";

@@ -4,7 +4,7 @@
  *
  * Invariants, asserted because only a bug in this code can break them:
  * - first − 1 ≤ commit ≤ last, and durable ≤ handed ≤ last.
- * - Truncation never removes a committed entry (P28).
+ * - Truncation never removes a committed entry (P28 in docs/internals/pitfalls.md).
  * - Terms never decrease along the log.
  * - Every entry above `applied` is in memory, except between a reset to a snapshot and its restore.
  */
@@ -16,14 +16,16 @@ import { type PendingWrite, PendingWrites } from "./pending-writes.js";
 
 /** The state from which a `RaftLog` is created when its replica starts. */
 export interface RaftLogStart {
-  /** First index of the log on disk, and the term of the entry before it. */
+  /** First index of the log on disk. */
   readonly first: Index;
+  /** Term of the entry before `first`. */
   readonly precedingTerm: Term;
   readonly last: Index;
   readonly applied: Index;
   readonly commit: Index;
-  /** Entries from max(first, applied + 1) to last, and the term of the entry before them. */
+  /** Entries from max(first, applied + 1) to last. */
   readonly blocks: readonly EntryBlock[];
+  /** Term of the entry before `blocks`. */
   readonly blocksPrecedingTerm: Term;
   readonly cacheBytesMax: number;
 }
@@ -55,8 +57,9 @@ export class RaftLog {
   #handed: Index;
   /** Highest index that is applied, covered by a received snapshot, or returned by `takeCommitted` for applying. */
   #delivered: Index;
-  /** Number and total size of the cached blocks: the oldest blocks in memory, which are fully applied and durable. */
+  /** Number of the cached blocks: the oldest blocks in memory, which are fully applied and durable. */
   #cachedBlocks = 0;
+  /** Total size of the cached blocks. */
   #cachedBytes = 0;
   #memoryBytes = 0;
   #configs: Index[] = [];
@@ -107,7 +110,7 @@ export class RaftLog {
   get delivered(): Index {
     return this.#delivered;
   }
-  /** First index in memory, last + 1 if nothing is. */
+  /** First index in memory, or last + 1 if no entry is in memory. */
   get memoryFirst(): Index {
     return this.#memory.first ?? this.#last + 1;
   }
@@ -168,10 +171,10 @@ export class RaftLog {
   }
 
   /**
-   * Appends a leader's blocks. The entry before the first block must be in both logs. Matching entries stay; from the
-   * first entry with a different term on, the local ones are removed. Returns "contradiction" without any change if a
-   * difference is at or below `verified` (the last index known to match this leader's log), or if the blocks do not fit
-   * the committed entries.
+   * Appends a leader's blocks. The entry before the first block must be in both logs. Matching entries stay. The first
+   * local entry with a different term is removed, together with all later entries. Returns "contradiction" without any
+   * change if a difference is at or below `verified` (the last index known to match this leader's log), or if the
+   * blocks do not fit the committed entries.
    */
   appendFrom(blocks: readonly EntryBlock[], verified: Index): AppendResult {
     for (const [i, block] of blocks.entries()) {
@@ -250,7 +253,7 @@ export class RaftLog {
     this.#trim();
   }
 
-  /** The state machine has processed all membership changes up to `index`. */
+  /** Records that the state machine has processed all membership changes up to `index`. */
   configsAppliedTo(index: Index): void {
     let done = 0;
     while ((this.#configs[done] ?? Number.POSITIVE_INFINITY) <= index) done += 1;
@@ -287,7 +290,10 @@ export class RaftLog {
     return this.#delivered < this.#commit && this.#delivered < this.#durable;
   }
 
-  /** Returns the next entries that are committed and durable, about `maxBytes` of them; each entry once. */
+  /**
+   * Returns the next entries that are committed and durable, about `maxBytes` of them. Each entry is returned only
+   * once.
+   */
   takeCommitted(maxBytes: number): readonly EntryBlock[] {
     const end = Math.min(this.#commit, this.#durable);
     const blocks: EntryBlock[] = [];
@@ -315,8 +321,8 @@ export class RaftLog {
   }
 
   /**
-   * Restarts the log after a snapshot received from a leader. Until the update with that snapshot is durable, an entry
-   * counts as durable only if it was both durable and committed before the reset.
+   * Resets the log to a snapshot that was received from a leader. Until the update with that snapshot is durable, an
+   * entry counts as durable only if it was both durable and committed before the reset.
    */
   reset(index: Index, term: Term): void {
     assert(index > this.#commit, "reset below commit");
