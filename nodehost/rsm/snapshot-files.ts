@@ -31,7 +31,7 @@ export interface ExternalFile {
   readonly metadata: Uint8Array;
 }
 
-/** Block header, count and length field. */
+/** Size of the fixed parts of the block that lists external files: the block header, the count and the length field. */
 const FILES_BLOCK_FIXED_BYTES = SNAPSHOT_BLOCK_HEADER_BYTES + 8;
 const FILE_FIXED_BYTES = 24;
 /** The size limit for the block that lists a snapshot's external files. */
@@ -58,7 +58,7 @@ export function encodeFilesBlock(
 }
 
 /**
- * Decodes the payload of the block that lists the external files. Its checksum must already be verified. Throws
+ * Decodes the payload of the block that lists the external files. The block's checksum must already be verified. Throws
  * MalformedError.
  */
 export function decodeFilesBlock(payload: Uint8Array): ExternalFile[] {
@@ -108,7 +108,10 @@ export async function readFilesBlock(files: Files, path: string, crc32: Crc32): 
   }
 }
 
-/** Checks that every listed file exists with its size and checksum. DL_ERR_LOGDB_CORRUPT names the file. */
+/**
+ * Checks that every listed file exists with its size and checksum. If a file fails the check, throws
+ * DL_ERR_LOGDB_CORRUPT with that file's name.
+ */
 export async function checkExternalFiles(
   files: Files,
   directory: string,
@@ -130,7 +133,10 @@ export async function checkExternalFiles(
   }
 }
 
-/** Copies the files that a state machine adds into the directory of the snapshot that is being saved. */
+/**
+ * When a state machine adds files to the snapshot that is being saved, this class copies them into the snapshot's
+ * directory.
+ */
 export class FileCollector implements SnapshotFiles {
   readonly #files: Files;
   readonly #directory: string;
@@ -166,7 +172,7 @@ export class FileCollector implements SnapshotFiles {
     this.#found.set(fileId, { fileId, sizeBytes: copy.sizeBytes, crc, metadata: ownMetadata });
   }
 
-  /** The added files in ascending order of id. Call it after the state machine has saved. */
+  /** Returns the added files in ascending order of id. Call this after the state machine has saved its snapshot. */
   list(): ExternalFile[] {
     const files: ExternalFile[] = [];
     for (const [fileId, file] of this.#found) {

@@ -25,7 +25,7 @@
  * files.
  *
  * An in-memory state machine may add files after a header of version 1 or 2 has been written. A header of version 4
- * then overwrites it, so for such a state machine both headers have the same length.
+ * then overwrites the earlier header, so for such a state machine both headers have the same length.
  *
  * Ordinals and the chained checksum detect moved, missing and repeated blocks.
  */
@@ -56,8 +56,8 @@ export const SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX = 256 * 1024;
 export const SNAPSHOT_BLOCK_HEADER_BYTES = 12;
 export const SNAPSHOT_TRAILER_BYTES = 32;
 /**
- * Size of the start of a snapshot file: the magic, the version and the header length. A reader reads these first, to
- * learn how much more to read.
+ * Size of the start of a snapshot file: the magic, the version and the header length. A reader reads these three fields
+ * first, to learn how much more to read.
  */
 export const SNAPSHOT_PREFIX_BYTES = 16;
 const SNAPSHOT_HEADER_BYTES_MAX = 16 * 1024 * 1024;
@@ -70,8 +70,8 @@ const END_MAGIC = new TextEncoder().encode("DLSNPEND");
 /** Additional content of the snapshot of an on-disk state machine. */
 export interface DiskSnapshot {
   /**
-   * Index of the last entry that was given to the state machine. It is below the snapshot's index if the entries after
-   * it have no command for the state machine, as with no-ops.
+   * Index of the last entry that was given to the state machine. This index is below the snapshot's index if the later
+   * entries have no command for the state machine, as with no-ops.
    */
   readonly machineIndex: Index;
   /** True if the file has no payload, because the state machine durably contains all entries up to `machineIndex`. */
@@ -80,7 +80,7 @@ export interface DiskSnapshot {
 
 /** The header of a snapshot file. */
 export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "directory"> {
-  /** Undefined for other kinds of state machine. */
+  /** Set only in the snapshot of an on-disk state machine. */
   readonly disk?: DiskSnapshot | undefined;
   /** Default "none". */
   readonly compression?: Compression | undefined;
@@ -88,7 +88,7 @@ export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "direct
   readonly hasFiles?: boolean | undefined;
 }
 
-/** A decoded header and the size and checksum of the session area behind it. */
+/** A decoded header, together with the size and checksum of the session area that follows the header. */
 export interface DecodedSnapshotHeader {
   readonly header: SnapshotHeader;
   /** 0 if there is no session area. */
@@ -192,8 +192,8 @@ function checkedFlags(version: number, flags: number): number {
 }
 
 /**
- * Fills the block header in front of a payload that starts at SNAPSHOT_BLOCK_HEADER_BYTES and returns the block's crc.
- * `mark` is 0 or FILES_BLOCK_MARK.
+ * Fills in the header of `block`, and returns the block's crc. The payload starts at offset
+ * SNAPSHOT_BLOCK_HEADER_BYTES. `mark` is 0 or FILES_BLOCK_MARK.
  */
 export function sealSnapshotBlock(block: Uint8Array, ordinal: number, crc32: Crc32, mark = 0): number {
   const view = new DataView(block.buffer, block.byteOffset, block.byteLength);
@@ -230,7 +230,7 @@ export function decodeSnapshotTrailer(bytes: Uint8Array, crc32: Crc32): Snapshot
   return trailer;
 }
 
-/** Next value of the chained checksum of block checksums. */
+/** Adds one block's checksum to `chained`, the running checksum over all block checksums, and returns the new value. */
 export function chainBlockCrc(chained: number, blockCrc: number, crc32: Crc32): number {
   const bytes = new Uint8Array(4);
   new DataView(bytes.buffer).setUint32(0, blockCrc, true);

@@ -31,11 +31,11 @@ export interface SnapshotParserOptions {
   readonly crc32: Crc32;
   /** Name of the file in error messages. */
   readonly file: string;
-  /** DL_ERR_LOGDB_CORRUPT for a stored file, DL_ERR_MALFORMED for one that a peer sends. */
+  /** DL_ERR_LOGDB_CORRUPT for a stored file, DL_ERR_MALFORMED for a file that a peer sends. */
   readonly code: "DL_ERR_LOGDB_CORRUPT" | "DL_ERR_MALFORMED";
-  /** Called once, before any payload. Throws to refuse the snapshot. */
+  /** Called once, before any payload. The callback throws to refuse the snapshot. */
   readonly onHeader?: (header: SnapshotHeader) => void;
-  /** Called with the verified session area, before any payload. Not called if there is none. */
+  /** Called with the verified session area, before any payload. Not called if the file has no session area. */
   readonly onSessions?: (sessions: Uint8Array) => void;
 }
 
@@ -77,12 +77,14 @@ export class SnapshotParser {
     return this.#state === "done";
   }
 
-  /** The external files that the snapshot lists. Complete when `done`. */
+  /** The external files that the snapshot lists. The list is complete once `done` is true. */
   get files(): readonly ExternalFile[] {
     return this.#files;
   }
 
-  /** The bytes of the last chunk that follow the end of the file: they belong to the external files. */
+  /**
+   * The part of the last chunk that lies after the end of the snapshot file. These bytes belong to the external files.
+   */
   get rest(): Uint8Array {
     return this.#rest;
   }
@@ -108,7 +110,7 @@ export class SnapshotParser {
     return payloads;
   }
 
-  /** Call it at the end of the file. Throws if the file is incomplete. */
+  /** Must be called at the end of the file. Throws if the file is incomplete. */
   end(): void {
     if (this.#state === "done") return;
     throw this.#error(`the file ends within its ${this.#state}, ${this.#have} of ${this.#part.length} bytes are there`);

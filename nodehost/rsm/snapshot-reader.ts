@@ -1,6 +1,6 @@
 /**
- * Reads a snapshot that comes as one stream (the snapshot file, then its external files) without storing it: to verify
- * it, to read its payload, or to write it again for another shard.
+ * Reads a snapshot that comes as one stream (the snapshot file, then its external files) without storing it. The caller
+ * can verify the snapshot, read its payload, or write it again for another shard.
  *
  * Invariant: `verify`, `payload` and `copyTo` end without an error only if all checksums of the parts that they read
  * match.
@@ -65,8 +65,8 @@ export class SnapshotReader {
   }
 
   /**
-   * Writes the snapshot to `output` with a changed header and payload. `output` may use the bytes that it gets only
-   * until its promise settles.
+   * Writes the snapshot to `output` with a changed header and payload. The bytes passed to `output` may be used only
+   * until the promise from `output` settles.
    */
   async copyTo(output: (bytes: Uint8Array) => Promise<void>, change: SnapshotChange): Promise<void> {
     try {

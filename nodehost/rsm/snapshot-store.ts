@@ -3,9 +3,10 @@
  *   <directory>/<shardId>-<replicaId>/snapshot-<index, 16 hex digits>/snapshot.dls and external-<id, 16 hex digits>
  * Unfinished work is in directories beside them: <name>.generating-<n>, .receiving-<n>, .removing-<n>.
  *
- * Invariant (P30): a directory with a final name contains a complete, synced snapshot. Everything is written under a
- * temporary name, synced and renamed, then the parent is synced; removal first renames the directory back. The log's
- * record decides which snapshot counts: `removeOrphans` removes those without a record.
+ * Invariant (P30 in docs/internals/pitfalls.md): a directory with a final name contains a complete, synced snapshot.
+ * Everything is written under a temporary name, synced and renamed, and then the parent directory is synced. A removal
+ * first renames the directory back to a temporary name. The log's record decides which snapshot counts: `removeOrphans`
+ * removes the snapshots that have no record.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { isOpError, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
@@ -29,7 +30,7 @@ const SNAPSHOT_NAME = /^snapshot-[0-9a-f]{16}$/;
 
 export interface SnapshotStoreOptions {
   readonly files: Files;
-  /** Created if missing. */
+  /** This directory is created if it is missing. */
   readonly directory: string;
   readonly crc32: Crc32;
 }
@@ -38,7 +39,7 @@ export function createSnapshotStore(options: SnapshotStoreOptions): SnapshotStor
   return new FileSnapshotStore(options);
 }
 
-/** Name of a replica's directory, and its key in `removeOrphans`. */
+/** Returns the name of a replica's directory. That name is also the replica's key in `removeOrphans`. */
 export function replicaDirectoryName(shardId: ShardId, replicaId: ReplicaId): string {
   return `${shardId}-${replicaId}`;
 }
@@ -52,7 +53,10 @@ interface WriteTarget {
   readonly suffix: string;
   /** Directory with the partial file of an earlier transfer; default: a new directory. */
   readonly path?: string | undefined;
-  /** Called after a failure: true keeps the directory, false removes it. Default: it is removed. */
+  /**
+   * Called after a failure: true keeps the directory, false removes it. Without this callback, the directory is
+   * removed.
+   */
   readonly keeps?: (path: string, error: unknown) => boolean;
 }
 

@@ -1,10 +1,10 @@
 /**
- * A snapshot that is read while the state machine writes it. It needs no file, and memory for only one block. Each
- * write of the state machine resolves when the reader requests the next chunk, which provides backpressure.
+ * A snapshot that is read while the state machine writes it. The stream uses no file, and needs memory for only one
+ * block. Each write of the state machine resolves when the reader requests the next chunk, which provides backpressure.
  *
  * Invariants: the prepared state is always passed to `saveSnapshot`, if necessary with a sink that fails, because only
- * that call releases it; `close` resolves only afterwards. A reader gets the whole file or an error, never an early
- * end.
+ * that call releases the prepared state. `close` resolves only after that call. A reader gets the whole file or an
+ * error, never an early end.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
@@ -67,7 +67,7 @@ export class StateMachineSnapshotStream implements SnapshotStream {
   readonly closed: Promise<void>;
   #resolveClosed: () => void = () => {};
   #saving: Promise<void> | undefined;
-  /** The written bytes that are not read yet, or are being read. */
+  /** Bytes that were written, and that the reader has not read yet or is still reading. */
   #offer: Offer | undefined;
   #reading = false;
   #reader: Reader | undefined;

@@ -74,8 +74,8 @@ export class SnapshotWriter implements SnapshotSink {
 
   /**
    * Writes the last block and the trailer. Must be called last. If there are external `files`, it returns a new header,
-   * which the caller must write over the first one. The first header was written before it was known that there are
-   * such files.
+   * which the caller must write over the original header. When `begin` wrote the original header, the external files
+   * were not known yet.
    */
   async finish(files: readonly ExternalFile[] = []): Promise<Uint8Array | undefined> {
     if (this.#busy || this.#failed) throw new Error("snapshot sink: a write was not awaited or failed");
@@ -109,8 +109,8 @@ export class SnapshotWriter implements SnapshotSink {
 }
 
 /**
- * Builds a block: space for the header, one byte that says whether the payload is compressed, then the payload,
- * compressed only if that is shorter.
+ * Builds a block: space for the header, one byte that says whether the payload is compressed, then the payload. The
+ * payload is compressed only if that makes it shorter.
  */
 function compressed(plain: Uint8Array): Uint8Array {
   const payload = plain.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);

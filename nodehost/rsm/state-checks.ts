@@ -1,9 +1,9 @@
 /**
  * Stores state hashes, so that replicas can be compared at the same log index while writes continue. `markState`
  * appends a "mark": a no-op entry with a command of one byte. Every replica hashes its state machine when it applies
- * the mark. Versions that do not know marks treat them as plain no-ops.
+ * the mark. Releases that do not know about marks treat them as plain no-ops.
  *
- * Invariant: a stored hash belongs to the state exactly at its mark.
+ * Invariant: a stored hash describes the state exactly at the index of its mark.
  */
 
 import { LazyMap } from "../../shared/lazy-map.js";

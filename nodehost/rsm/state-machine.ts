@@ -1,12 +1,12 @@
 /**
  * The interfaces that an application implements: state machines of three kinds, which Drumline replicates.
  *
- * Contract for all kinds: `update` is deterministic: the same entries in the same order give the same results and state
- * on every replica. So it must not use the clock, randomness, or an iteration order that depends on I/O. `cmd` is a
- * view that is valid during the call only. An error thrown by `update` fences this replica, except a full disk of an
- * on-disk state machine; refuse bad commands with a result instead. `lookup` never changes state. An on-disk state
- * machine that finds its data damaged throws an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only
- * votes, until it is replaced.
+ * The following contract holds for all kinds. `update` is deterministic: the same entries in the same order give the
+ * same results and state on every replica. So it must not use the clock, randomness, or an iteration order that depends
+ * on I/O. `cmd` is a view that is valid during the call only. An error thrown by `update` fences this replica, so
+ * refuse bad commands with a result instead. The exception is an on-disk state machine's error for a full disk, which
+ * does not fence the replica. `lookup` never changes state. An on-disk state machine that finds its data damaged throws
+ * an OpError with the code DL_ERR_LOGDB_CORRUPT: its replica then only votes, until it is replaced.
  */
 
 import type { Env, Logger } from "../../shared/env/env.js";
@@ -206,7 +206,10 @@ export interface OnDiskStateMachine {
   useHostEnv?(env: DiskHostEnv): void;
   /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */
   readonly isPageCacheCold?: boolean;
-  /** Loads the data that `update` will need, on other threads. Undefined if there is nothing to wait for. @internal */
+  /**
+   * Loads the data that `update` will need, on other threads. Returns undefined if there is nothing to wait for.
+   * @internal
+   */
   prefetchEntries?(entries: readonly SmEntry[]): Promise<unknown> | undefined;
   /** Like `prefetchEntries`, for the data that `lookup` will need. Never rejects. @internal */
   prefetchQuery?(query: unknown): Promise<unknown> | undefined;
@@ -220,19 +223,21 @@ export interface OnDiskStateMachine {
 }
 
 /**
- * Lets one of Drumline's own state machines end a batch early, to bound its memory or its time. The public update method
- * must never do that: an application may wrap it, and would then make up results for entries that were not applied.
+ * Lets one of Drumline's own state machines end a batch early, to bound its memory or its time. The public update
+ * method must never end a batch early: an application may wrap that method, and the wrapper would then make up results
+ * for entries that were not applied.
  * @internal
  */
 export interface PartialUpdate {
   /**
-   * The original `update` or `updateBatch` method, for which `apply` stands in. If the state machine's method is no
-   * longer this one, the application has replaced it, and the host calls the replacement instead of `apply`.
+   * The original `update` or `updateBatch` method, for which `apply` stands in. If the state machine's current method
+   * differs from `replaces`, the application has replaced the method, and the host calls the replacement instead of
+   * `apply`.
    */
   readonly replaces: unknown;
   /**
-   * Applies at least the first entry, and returns one result per applied entry. The host passes the rest again.
-   * `isOverBudget` returns true once the replica has used up its time for applying entries in this engine turn.
+   * Applies at least the first entry, and returns one result per applied entry. The host passes the remaining entries
+   * again. `isOverBudget` returns true once the replica has used up its time for applying entries in this engine turn.
    */
   readonly apply: (
     entries: readonly SmEntry[],
@@ -241,8 +246,8 @@ export interface PartialUpdate {
 }
 
 /**
- * The environment that a host gives to built-in on-disk state machines. A host that provides it also checks their data
- * after a crash. @internal
+ * The environment that a host gives to built-in on-disk state machines. A host that provides this environment also
+ * checks the data of those state machines after a crash. @internal
  */
 export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
   readonly changes?: UncommittedChangeBudget;

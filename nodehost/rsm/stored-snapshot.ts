@@ -23,8 +23,9 @@ import type { SnapshotFileInfo } from "./state-machine.js";
 export const SNAPSHOT_FILE_NAME = "snapshot.dls";
 const CODE = "DL_ERR_LOGDB_CORRUPT";
 /**
- * Size of each read when the payload of a snapshot larger than this is loaded. Each read takes an event loop iteration,
- * so on a busy host small reads would keep a restore from using the CPU time that it is granted.
+ * Size of each read while a snapshot's payload is loaded. It applies only to snapshots that are larger than this size.
+ * Each read takes an event loop iteration, so on a busy host small reads would keep a restore from using the CPU time
+ * that it is granted.
  */
 const LOAD_BYTES = 1024 * 1024;
 
@@ -99,7 +100,7 @@ export class StoredSnapshot {
     }));
   }
 
-  /** As `stream`, without the first `from` bytes. These are still read and checked. */
+  /** Like `stream`, but omits the first `from` bytes. The omitted bytes are still read and checked. */
   async *streamFrom(from: number): AsyncGenerator<Uint8Array> {
     let skip = from;
     for await (const chunk of this.stream()) {
@@ -109,8 +110,8 @@ export class StoredSnapshot {
   }
 
   /**
-   * The stored bytes: the snapshot file, then its external files. Checked while they are read, so that damaged data is
-   * not sent to a peer.
+   * Yields the stored bytes: the snapshot file, then its external files. The bytes are checked while they are read, so
+   * that damaged data is not sent to a peer.
    */
   async *stream(): AsyncGenerator<Uint8Array> {
     const listed = await this.#listed();
@@ -194,7 +195,10 @@ export function checkSnapshotMatches(
   }
 }
 
-/** Reads the header of a snapshot file at any path, also of an exported one. DL_ERR_VERSION if it is too new. */
+/**
+ * Reads the header of a snapshot file at any path, including an exported snapshot. Throws DL_ERR_VERSION if the file's
+ * format is too new.
+ */
 export async function readSnapshotHeader(files: Files, path: string, crc32: Crc32): Promise<SnapshotHeader> {
   const handle = await files.open(path, { readOnly: true });
   try {

@@ -78,13 +78,16 @@ export interface RsmOptions {
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
   /**
-   * The scheduler that limits snapshots and hashing to their share of the event loop. Without it, they pause only while
-   * they wait for the disk.
+   * The scheduler that limits snapshots and hashing to their share of the event loop. Without a scheduler, snapshots
+   * and hashing pause only while they wait for the disk.
    */
   readonly slicer?: TimeSlicer | undefined;
   /** Slows down the reading of a snapshot in `restore`. */
   readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
-  /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */
+  /**
+   * Resolves after `forMs`. Used to retry a restore that found the disk full. Without `wait`, a restore is tried only
+   * once.
+   */
   readonly wait?: (forMs: TimeMs) => Promise<void>;
   /**
    * Called when `update` of an on-disk state machine has found the disk full. The state machine gets no more entries,
@@ -148,7 +151,7 @@ export interface SnapshotStream {
 
 /** The state machine manager of one replica. `Rsm` implements it, and `WitnessRsm` does so for a witness. */
 export interface ReplicaStateMachine {
-  /** Index and term of the last applied entry of any type. */
+  /** Index of the last applied entry of any type. `appliedTerm` is the term of that entry. */
   readonly applied: Index;
   readonly appliedTerm: Term;
   /**
@@ -180,7 +183,7 @@ export interface ReplicaStateMachine {
   readonly isHalted?: boolean;
   /** Records damage that a check has found. Absent on a witness. */
   noteDamage?(error: OpError): void;
-  /** Totals since the replica was started: the bytes of the enqueued entries, and the number of queries. */
+  /** Total size of the entries enqueued since the replica was started. `queries` counts the queries since then. */
   readonly enqueuedBytes: number;
   readonly queries: number;
   enqueue(blocks: readonly EntryBlock[]): void;
@@ -191,8 +194,8 @@ export interface ReplicaStateMachine {
    */
   run(budgetMs: number): "idle" | "more" | Promise<void>;
   /**
-   * Queries the local state. Returns a promise if the state machine does, or if an in-memory state machine is being
-   * updated.
+   * Queries the local state. Returns a promise if the state machine's `lookup` returns one, or if an in-memory state
+   * machine is being updated.
    */
   lookup(query: unknown): unknown;
   /**
@@ -202,17 +205,21 @@ export interface ReplicaStateMachine {
   /** True for an on-disk state machine. Its snapshot files contain no state; full snapshots are streamed. */
   readonly onDisk: boolean;
   /**
-   * First call: opens the state machine and restores the recorded snapshot, if there is one; `applied` is then its
-   * index. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_LOGDB_CORRUPT or MachineFailure.
+   * Must be called first. Opens the state machine and restores the recorded snapshot, if there is one. `applied` is
+   * then the snapshot's index. Rejects with DL_ERR_MACHINE_AHEAD, DL_ERR_MACHINE_BEHIND, DL_ERR_LOGDB_CORRUPT or
+   * MachineFailure.
    */
   start(found: LogStateAtStart, signal: AbortSignal): Promise<void>;
   /**
    * Writes, syncs and renames a snapshot of the state at `applied`. For an on-disk state machine it syncs the state
-   * machine and writes only membership and sessions. DL_ERR_NO_SNAPSHOT if nothing was applied since the last snapshot,
-   * unless `again` is set to replace a damaged one.
+   * machine and writes only membership and sessions. Rejects with DL_ERR_NO_SNAPSHOT if nothing was applied since the
+   * last snapshot, unless `again` is set. Set `again` to replace a damaged snapshot.
    */
   saveSnapshot(signal: AbortSignal, again?: boolean): Promise<SnapshotMeta>;
-  /** Makes everything applied before the call durable in an on-disk state machine. Does nothing for other kinds. */
+  /**
+   * Makes an on-disk state machine durably store everything that was applied before this call. Does nothing for other
+   * kinds.
+   */
   sync(): Promise<void>;
   /**
    * Streams a snapshot of the state at `applied`, while updates continue. Works for on-disk state machines, and for
@@ -246,8 +253,8 @@ export interface ReplicaStateMachine {
 /** Stores the snapshot files of all replicas of a host. */
 export interface SnapshotStore {
   /**
-   * Writes a snapshot of the encoded `sessions` (default: none) and of what `save` writes, into a temporary directory
-   * that is then synced and renamed. Returns the final meta with directory and size.
+   * Writes a snapshot into a temporary directory, and then syncs and renames that directory. The snapshot contains the
+   * encoded `sessions` (default: none) and whatever `save` writes. Returns the final meta with directory and size.
    */
   create(
     header: SnapshotHeader,
@@ -256,8 +263,8 @@ export interface SnapshotStore {
     sessions?: Uint8Array,
   ): Promise<SnapshotMeta>;
   /**
-   * Payload of a stored snapshot; every block is checked. Before the payload, `onSessions` is called with the session
-   * area, if there is one. DL_ERR_LOGDB_CORRUPT names file and offset.
+   * Reads the payload of a stored snapshot, and checks every block. Before the payload, `onSessions` is called with the
+   * session area, if there is one. A DL_ERR_LOGDB_CORRUPT error names the file and the offset.
    */
   load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
   /**
@@ -265,7 +272,10 @@ export interface SnapshotStore {
    * DL_ERR_LOGDB_CORRUPT.
    */
   describe(meta: SnapshotMeta): Promise<DiskSnapshot | undefined>;
-  /** External files of a stored snapshot in ascending order of id, checked. DL_ERR_LOGDB_CORRUPT names the file. */
+  /**
+   * Checks the external files of a stored snapshot, and returns them in ascending order of id. A DL_ERR_LOGDB_CORRUPT
+   * error names the file.
+   */
   files(meta: SnapshotMeta): Promise<readonly SnapshotFileInfo[]>;
   /**
    * Atomically removes the payload of a snapshot once the on-disk state machine holds that state durably. The header
@@ -274,16 +284,17 @@ export interface SnapshotStore {
   shrink(meta: SnapshotMeta): Promise<void>;
   /**
    * Reads a snapshot in chunks to send it: its file, then its external files, checked on the way. Skips the first
-   * `from` bytes (default 0). DL_ERR_LOGDB_CORRUPT names file and offset, and is thrown before the end of a damaged
-   * block is handed out.
+   * `from` bytes (default 0). A DL_ERR_LOGDB_CORRUPT error names the file and the offset, and is thrown before the end
+   * of a damaged block is handed out.
    */
   readFile(meta: SnapshotMeta, from?: number): AsyncIterable<Uint8Array>;
   /**
    * Writes a received snapshot into a temporary directory, checks every block against the header, then syncs and
    * renames the directory. Returns the meta as stored here, with its own directory name and size. `meta.sizeBytes` is 0
-   * for a stream of unknown size. DL_ERR_MALFORMED if the snapshot does not fit the kind of state machine of `replica`.
-   * If the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A later call with
-   * the same file of the same sender calls `resumeAt` with the offset at which the sender must continue.
+   * for a stream of unknown size. Rejects with DL_ERR_MALFORMED if the snapshot does not fit the replica's kind of
+   * state machine. If the transfer breaks (DL_ERR_UNREACHABLE), the received part is kept while this process runs. A
+   * later call with the same file of the same sender calls `resumeAt` with the offset at which the sender must
+   * continue.
    */
   receive(
     replica: { readonly replicaId: ReplicaId; readonly onDisk: boolean },
@@ -296,7 +307,7 @@ export interface SnapshotStore {
    * It always keeps `newest` itself.
    */
   prune(shardId: ShardId, replicaId: ReplicaId, newest: SnapshotMeta, keep: number): Promise<void>;
-  /** Removes temporary directories and snapshots that are not in `recorded`. Call it before replicas run. */
+  /** Removes temporary directories, and also the snapshots that are not in `recorded`. Call it before replicas run. */
   removeOrphans(recorded: ReadonlyMap<string, SnapshotMeta>): Promise<void>;
   removeAll(shardId: ShardId, replicaId: ReplicaId): Promise<void>;
 }

@@ -1,9 +1,10 @@
 /**
- * Takes the place of `Rsm` in a witness, which has no state machine: tracks membership and applied index. Its snapshots
- * are records without a file.
+ * Takes the place of `Rsm` in a witness, which has no state machine. It tracks the membership and the applied index. A
+ * witness's snapshots are records without a file.
  *
  * Invariants: entries are applied once, in index order. If an entry with an application's command arrives here, the
- * replica is fenced. The Raft core accepts no such entries for a witness, so that would be a bug (R20).
+ * replica is fenced. The Raft core accepts no such entries for a witness, so their arrival would be a bug (R20 in
+ * test/sim/raft/invariants/).
  */
 import { assert } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";
