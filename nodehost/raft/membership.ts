@@ -1,6 +1,6 @@
 /**
  * Tracks the applied membership, and rejects messages from removed replicas (P15 and P58 in docs/internals/pitfalls.md)
- * and from outdated lineages. These messages are rejected before their term is examined. Such a sender gets a
+ * and from outdated lineages. These messages are rejected before their term is examined. Their sender gets a
  * RemovedNotice or a Superseded message, which says that the sender is no longer a member. Membership changes take
  * effect when they are applied.
  */
