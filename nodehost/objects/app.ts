@@ -1,6 +1,6 @@
 /**
- * The app that object shards run. Clients load this file too, so the state machines are loaded only when a replica
- * starts.
+ * Defines the app that runs on object shards. Clients load this file too, so the state machines are loaded only when a
+ * replica starts.
  */
 import { OptionCheck } from "../../shared/access/option-check.js";
 import { errorText, OpError } from "../../shared/errors.js";
@@ -22,9 +22,9 @@ export interface ObjectAppOptions {
    * keyspace instead. Default "memory".
    */
   readonly storage?: ObjectStorage;
-  /** Memory for the objects and rows that all shards on disk have read recently, in bytes. Default 64 MiB. */
+  /** Memory for recently read objects and rows, in bytes. All shards on disk share it. Default 64 MiB. */
   readonly cacheBytes?: number;
-  /** Ignored: this function is never called. The host itself makes objects yield to other work, also in simulations. */
+  /** Ignored: this function is never called. The host itself makes objects yield to other work, even in simulations. */
   readonly giveWay?: () => Promise<void>;
 }
 
@@ -47,8 +47,8 @@ export function definitionsByName(
 }
 
 /**
- * Creates the app for a map of object definitions. All replicas share that map, so a caller that changes it must then
- * call `redefine` on the host's `AttachedObjects` (api/host-calls.ts).
+ * Creates the app for a map of object definitions. All replicas share that map, so after changing the map, the caller
+ * must call `redefine` on the host's `AttachedObjects` (api/host-calls.ts).
  */
 export function createObjectApp(
   name: string,

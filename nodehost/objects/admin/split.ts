@@ -1,14 +1,14 @@
 /**
  * Creates the first snapshot of a split's child from the snapshot of its parent, in one pass and without a host. The
- * parent must be sealed, so that nothing changes anymore that a child inherits.
+ * parent must be sealed, so that whatever a child inherits no longer changes.
  *
  * A child gets what belongs to the objects in its hash slots, and a copy of all that belongs to no object: the answers
  * of clients, counters, the last message number of each sender, staged rows and garbage. In other words, it omits only
  * what is known to belong to its sibling.
  *
  * Invariants: apart from the order of objects and rows, the result does not depend on the replica, or on the entries
- * that it has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation of the
- * sibling.
+ * that the replica has applied since the seal. Memory holds one chunk, and one bit for each collection and incarnation
+ * of the sibling.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
@@ -37,7 +37,10 @@ type Chunks = AsyncIterable<Uint8Array>;
 /** The amount of input that takes about a millisecond to process. */
 const STEP_BYTES = 64 * 1024;
 
-/** Selects the child whose snapshot `deriveChildSnapshot` creates, by its split and its range of hash slots. */
+/**
+ * Tells `deriveChildSnapshot` which child's snapshot to create. The child is identified by its split and its range of
+ * hash slots.
+ */
 export interface ChildOptions {
   readonly splitId: number;
   readonly firstSlot: number;
@@ -47,8 +50,8 @@ export interface ChildOptions {
 }
 
 /**
- * Converts the snapshot of a split's parent into that of a child. The parent must be sealed, which means that nothing
- * changes anymore that a child inherits. The child starts frozen (its calls wait) under the same split id, at the log
+ * Converts the snapshot of a split's parent into that of a child. The parent must be sealed, which means that whatever
+ * a child inherits no longer changes. The child starts frozen (its calls wait) under the same split id, at the log
  * index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent is
  * sealed under that id, and MalformedError for an invalid snapshot.
  */
@@ -80,8 +83,8 @@ class ChildSnapshot {
   readonly #writer = new ValueWriter();
   readonly #pieces: Uint8Array[] = [];
   /**
-   * The current input buffer. `#keptFrom` and `#keptTo` mark a run of frames in it that the child shard keeps, and that
-   * are not yet added to `#pieces`.
+   * The current input buffer. `#keptFrom` and `#keptTo` mark a run of frames in this buffer. The child shard keeps
+   * these frames, but they are not yet added to `#pieces`.
    */
   #input: Buffer = Buffer.alloc(0);
   #reader = new ValueReader(this.#input);
@@ -142,7 +145,7 @@ class ChildSnapshot {
     this.#keptFrom = this.#keptTo;
   }
 
-  /** Ends all sections before this position. */
+  /** Ends all sections whose index in `SECTIONS` is below `position`. */
   enter(position: number): void {
     this.#flush();
     for (; this.#section < position; this.#section++) {

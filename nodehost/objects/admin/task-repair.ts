@@ -1,6 +1,7 @@
 /**
- * Admin requests on a shard that need no application code: run failing tasks again, drop tasks, remove
- * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
+ * Handles a shard's admin requests to retry failing tasks, drop tasks or remove objects. These requests need no
+ * application code. They work even if the module lacks the type, or the type's `migrate` throws. Each call processes
+ * one page.
  */
 
 import type { TaskRepairPage, TaskRepairRequest, TaskSelection } from "../../../shared/objects/operations.js";
@@ -46,7 +47,10 @@ export async function repairTasks(
   return { tasks: count, objects: keys.length, next: isLast ? undefined : next };
 }
 
-/** Returns the selected effects that were given up and never run again (state/given-up.ts), oldest first. */
+/**
+ * Returns the given-up effects that match the selection, oldest first. A given-up effect never runs again
+ * (state/given-up.ts).
+ */
 export function selectGivenUpEffects(
   shard: Pick<ReplicaPort, "machine" | "time">,
   { type, key, name }: TaskSelection,
@@ -69,7 +73,7 @@ async function forget(replica: ReplicaPort, request: TaskRepairRequest, timeoutM
 
 /**
  * Drops the tasks that the pages have missed. The pages cover only the ids that existed when the request began. A task
- * gets a new id whenever it fails, so the pages miss those that have failed since then.
+ * gets a new id whenever it fails, so the pages miss the tasks that have failed since the request began.
  */
 async function dropRenumbered(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   // The action "drop" spares tasks with only one failure, because they were not failing yet when the request began.

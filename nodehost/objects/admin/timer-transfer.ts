@@ -1,4 +1,7 @@
-/** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
+/**
+ * Reads an object's timers in pages for an operator's export or inspection, and converts the timers that an import
+ * sets.
+ */
 
 import { checkVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
 import { invalid } from "../../../shared/input/arguments.js";
@@ -33,8 +36,8 @@ export function timerOfTask(task: Task): Timer | undefined {
 }
 
 /**
- * The time to export for a task. If it waits for a newer version of its object type, `dueMs` is only a marker and not a
- * real time, so this uses the time at which the wait began.
+ * The time to export for a task. If the task waits for a newer version of its object type, `dueMs` is only a marker and
+ * not a real time. The result is then the time at which the wait began.
  */
 export function exportedTime(task: Task): number {
   return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
@@ -42,8 +45,8 @@ export function exportedTime(task: Task): number {
 
 /**
  * Encodes a timer. The timer's provenance (the version of its object's type, and the seed for ids) is included only if
- * `owner`, the timer's object, is given. These fields are optional because clients of version 0.3 would write them into
- * export files, and then refuse those files.
+ * `owner`, the timer's object, is given. The provenance fields are optional because clients of version 0.3 would write
+ * them into export files, and then refuse those files.
  */
 export function encodedTimer({ label, dueMs, name, args, provenance }: Timer, owner?: StoredObject): EncodedTimer {
   const timer = { name: label, time: dueMs, command: name, args };
@@ -95,7 +98,7 @@ export function timerPage(machine: ShardMachine, stored: StoredObject | undefine
 interface Imported {
   readonly definition: ObjectDefinition;
   readonly level: number;
-  /** The version of the object's record, which applies to timers and alarms that specify none. */
+  /** The version of the object's record. It also applies to each timer or alarm that has no version of its own. */
   readonly version: number;
 }
 

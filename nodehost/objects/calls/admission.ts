@@ -31,8 +31,9 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
   readonly call: Given;
   readonly method: Method;
   /**
-   * False if `authorize` must still be called, on the state that the call uses. That is the case if it declares
-   * the state parameter or reads the state, or if it did not allow a retry of a command that was already applied.
+   * True if the call needs no further authorization. False if `authorize` must still be called, on the state that the
+   * call uses. That happens in two cases. Either `authorize` declares the state parameter or reads the state. Or the
+   * call retries a command that was already applied, and `authorize` did not allow the retry.
    */
   readonly isDecided: boolean;
 }
@@ -172,7 +173,7 @@ export class Admission {
     return typeof known === "object";
   }
 
-  /** Counts a refusal or failure of `authorize`, and returns it. */
+  /** Counts a refusal or failure of `authorize`, and returns `error`. */
   #counted(error: unknown, call: Call, method: Method): unknown {
     const replica = this.#replica;
     const hasFailed = error instanceof AuthorizeFailure;

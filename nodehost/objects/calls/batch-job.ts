@@ -7,8 +7,8 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 /** The callbacks with which a `BatchJob` runs or rejects its calls. */
 export interface BatchHandler<Call> {
   /**
-   * Runs the calls of one time slice. It must exhaust `calls`, an iterator that stops when the slice ends, and return a
-   * promise if it may iterate asynchronously.
+   * Runs the calls of one time slice. `calls` is an iterator that stops when the slice ends, and `run` must exhaust it.
+   * If `run` may iterate asynchronously, it must return a promise.
    */
   run(calls: Iterable<Call>): Promise<unknown> | undefined;
   reject(calls: readonly Call[], error: OpError): void;
@@ -24,8 +24,9 @@ export class BatchJob<Call> implements Job, IterableIterator<Call> {
   readonly #now: () => TimeMs;
   readonly #work: BatchHandler<Call>;
   #next = 0;
-  /** The index of the first call of the current time slice, and the time at which that slice ends. */
+  /** The index of the first call of the current time slice. */
   #first = 0;
+  /** The time at which the current time slice ends. */
   #endMs: TimeMs = 0;
   #isIterating = false;
 

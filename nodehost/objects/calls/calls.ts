@@ -43,8 +43,8 @@ import { UnknownMethod } from "./rollout.js";
 import type { SplitCalls } from "./split-calls.js";
 
 /**
- * The most runs of a command whose `authorize` reads the state. It runs again only if the caller's rights have changed,
- * so reaching this limit means that `authorize` is inconsistent.
+ * The maximum number of times that a command runs if its `authorize` reads the state. The command runs again only if
+ * the caller's rights have changed, so reaching this limit means that `authorize` is inconsistent.
  */
 const ROUNDS_MAX = 10;
 
@@ -57,7 +57,7 @@ interface BatchPart {
   readonly hasWaited?: boolean;
 }
 
-/** `round` counts the runs of a command whose `authorize` uses the state, from 1. */
+/** If a command's `authorize` uses the state, `round` counts the command's runs, starting at 1. */
 type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
 /** The components of a replica that `Calls` uses. */
@@ -149,8 +149,8 @@ export class Calls {
     const operation = batch instanceof SingleCall && isOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
     // An effect wraps its call of an object in the operation `inside`.
     const callsObjects = operation === undefined || operation.name === "inside";
-    // Treat every object call as a command here. Its method is not looked up yet, because after a split a child shard
-    // may have methods that this host lacks.
+    // Treat every object call as a command here. The call's method is not looked up yet, because after a split a child
+    // shard may have methods that this host lacks.
     const work = callsObjects ? "command" : activityOfOperation(operation.name);
     const verdict = verdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
@@ -279,11 +279,11 @@ export class Calls {
   }
 
   /**
-   * For a command whose `authorize` uses the state. The executor calls `authorize` on the state that the command would
-   * get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that it was
-   * based on the current state. An earlier command of the entry may never be committed. Or this replica may be a
-   * deposed leader, which does not know of a newer command that has granted the caller access. So a denial reaches the
-   * caller only if a linearizable read confirms it. Otherwise the command runs again.
+   * Executes a command whose `authorize` uses the state. The executor calls `authorize` on the state that the command
+   * would get. An approval is committed with the command's outcome. A denial writes nothing, so nothing proves that the
+   * denial was based on the current state. An earlier command in the same log entry may never be committed. Or this
+   * replica may be a deposed leader, which does not know of a newer command that has granted the caller access. So a
+   * denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs again.
    */
   #executeGuarded(admitted: Accepted, batch: Batch, arrival: Arrival, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;

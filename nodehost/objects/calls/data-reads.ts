@@ -31,7 +31,7 @@ import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, bytesOfRow, collectionOf, valueOfRow, versionOfRow } from "../state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
-/** The number of objects that one read scans when some may be filtered out. No page of `find` is larger. */
+/** How many objects are scanned in a single read if some objects may be filtered out. No page of `find` is larger. */
 const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
@@ -42,7 +42,8 @@ export function checkFollowable({ name: type, collections = {} }: ObjectDefiniti
 }
 
 /**
- * Returns the error for an unknown query, collection or index. The keys of `known` are the valid names, which it lists.
+ * Returns the error for an unknown query, collection or index. The error lists the valid names, which are the keys of
+ * `known`.
  */
 export function unknownMemberError(
   type: string,
@@ -66,8 +67,8 @@ export function collectionTailOf(machine: ShardMachine, { type, key, collection 
 }
 
 /**
- * Returns a function that gives the value of a stored row, converted to the version of the object's type that this host
- * has.
+ * Returns a function that gives the value of a stored row. The value is converted to this host's version of the
+ * object's type.
  */
 function rowReader(
   machine: ShardMachine,
@@ -90,8 +91,8 @@ function rowReader(
  * Returns the key that precedes the last `count` rows with integer keys. Only rows with integer keys count, because
  * `follow` delivers only those.
  *
- * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So a collection with more
- * fractional keys at its end yields fewer than `count` rows.
+ * Rows with fractional keys, such as 1.5, are skipped, but only a bounded number of them. So if a collection has more
+ * fractional keys at its end than that bound, it yields fewer than `count` rows.
  */
 function keyBeforeLast(
   data: Pick<ShardData, "rowKeys">,
@@ -137,7 +138,10 @@ export function readFollowPage(
   return { ...tail, rows, after, upTo: tail.last };
 }
 
-/** Tests by key whether a listing omits an object. Undefined if the listing omits none. */
+/**
+ * A function that takes an object's key, and returns true if a listing omits that object. Undefined if the listing
+ * omits no objects.
+ */
 export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
 
 /**
@@ -222,13 +226,13 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
 
 /**
  * Returns the index for `find`, or undefined if the shard has no objects of the type. Throws if the index is not built
- * yet. During an upgrade, this uses the shard's stored indexes rather than those in this host's code, because they are
- * the ones that the commands keep up to date.
+ * yet. During an upgrade, this function uses the shard's stored indexes rather than the indexes in this host's code,
+ * because commands keep the stored indexes up to date.
  */
 function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexesOf(type).find((index) => index.name === name);
-  // Ignore a stored index whose code no replica has. Such an index exists right after a restart with other code, until
+  // Ignore a stored index if no replica has its code. Such an index exists right after a restart with other code, until
   // the runner has dropped its old values.
   const isStale =
     stored !== undefined && shardSupports(machine.level, "indexVersions") && !isIndexInUse(machine, type, stored);

@@ -4,7 +4,7 @@
  *
  * Invariant: a web server reads a page once for many users (shared/web/gateway/feeds.ts). If `authorize` uses the
  * object's state to decide who may follow, each page tells the web server which users must not get it. For that, the
- * web server must list its users in the request. A web server that is too old to do so gets no shared stream.
+ * web server must list its users in the request. A web server that is too old to list them gets no shared stream.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -116,8 +116,8 @@ function countOf(readers: UsersByStamp): number {
 }
 
 /**
- * Validates the list of users for whom a web server reads a page. The answer reveals which of them are authorized, so
- * only a web server may send such a list.
+ * Validates the list of users for whom a web server reads a page. The answer reveals which of these users are
+ * authorized, so only a web server may send such a list.
  */
 function checkReaders(readers: unknown, isFromGateway: boolean): void {
   if (!isFromGateway) throw invalid("only a web server that serves pages can name the readers of follow");

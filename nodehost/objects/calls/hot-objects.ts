@@ -1,16 +1,17 @@
 /**
- * Finds the objects of a shard whose queries are expensive, so that the queries of other objects need not wait for
- * them.
+ * Finds the objects of a shard whose queries are expensive, so that the queries of other objects need not wait for the
+ * expensive ones.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { ObjectName } from "../state/expiry.js";
 import { objectIdOf } from "../state/task-store.js";
 
+/** The length of one period in which each object's query time is added up. */
+const PERIOD_MS = 1_000;
 /**
- * An object becomes hot once its queries have taken `HOT_MS` within one period, and stays hot until the next period
+ * An object becomes hot once its queries have taken this long within one period, and stays hot until the next period
  * ends.
  */
-const PERIOD_MS = 1_000;
 const HOT_MS = 50;
 /**
  * Queries that take less time than this are not counted. That spares fast queries the cost of counting, and bounds the

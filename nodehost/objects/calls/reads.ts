@@ -105,7 +105,7 @@ export class Reads {
     return this.queue.call(find, limit, options.lookUp);
   }
 
-  /** Returns a function that tells whether a page that begins now has used its time. */
+  /** Starts timing a page. Returns a function that tells whether the page has used up its time. */
   #pageTimer(): () => boolean {
     const { env } = this.#replica;
     const endMs = env.now() + PAGE_MS;
@@ -159,9 +159,9 @@ export class Reads {
   }
 
   /**
-   * Returns a predicate for the objects of a type that a listing must skip: those that have expired and, only if `work`
-   * is "find", those that a newer version wrote. An object of a newer version is skipped only if no replica has the
-   * code of that version. If one has, the client gets the page from that replica instead.
+   * Returns a predicate that tells which objects of a type a listing must skip. A listing skips expired objects. It
+   * skips an object that a newer version wrote only if `work` is "find" and no replica has the code of that version. If
+   * a replica has that code, the client gets the page from that replica instead.
    */
   leftOut(work: "keys" | "find", type: string): OmitKeyPredicate {
     const { machine } = this.#replica;
@@ -240,8 +240,8 @@ export class Reads {
   }
 
   /**
-   * Watches a query. The query runs again only when its own object has changed. If `authorize` reads the state, it is
-   * called again at the same times.
+   * Watches a query. The query runs again only when its own object has changed. If `authorize` reads the state,
+   * `authorize` is called again whenever the query runs again.
    */
   watch(query: Uint8Array, { callerOf, needsAuthorize, ...options }: ObjectWatchOptions): Values {
     const { admission, splitCalls } = this.#parts;
@@ -278,8 +278,8 @@ export class Reads {
   }
 
   /**
-   * Calls `admit` now, and returns a function that returns its result. If the definition of the type has been replaced
-   * in the meantime, that function first calls `admit` again.
+   * Calls `admit` now, and returns a function that gives the result of `admit`. If the definition of the type has been
+   * replaced in the meantime, that function first calls `admit` again.
    */
   #perDefinition<T>(type: string, admit: () => T): () => T {
     const { definitions } = this.#replica.machine;
@@ -299,8 +299,8 @@ export class Reads {
     const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
-      // Send nothing while the shard is frozen for a split. The value would have a log index that the child shard, on
-      // which the watch continues, has not reached.
+      // Send nothing while the shard is frozen for a split. The watch continues on a child shard, and the value would
+      // have a log index that the child has not reached.
       if (verdictOf("watch", machine) === "waits") return UNCHANGED;
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
       checkStillRuns("watch", machine);

@@ -65,8 +65,9 @@ export class ObjectAuthorizer {
   }
 
   /**
-   * Calls `authorize` without the state, unless it is known to use the state. Returns true if the caller is allowed
-   * regardless of the state, and false if the verdict depends on it. Throws like `demand` if the caller is refused.
+   * Calls `authorize` without the state, unless `authorize` is known to use the state. Returns true if the caller is
+   * allowed regardless of the state, and false if the verdict depends on the state. Throws like `demand` if the caller
+   * is refused.
    */
   admits(definition: ObjectDefinition, question: AuthorizeArgs): boolean {
     if (definition.authorize === undefined) return true;
@@ -91,7 +92,7 @@ export class ObjectAuthorizer {
 
   /**
    * True if `authorize` allows the call. An exception counts as a denial and is not reported, so after a denial the
-   * caller must call `demand`, which reports it.
+   * calling code must call `demand`, which reports the exception.
    */
   allows(definition: ObjectDefinition, question: AuthorizeArgs, context: AuthorizeContext<StateContainer>): boolean {
     return this.#application.authorize(definition, question, context) === true;
@@ -99,8 +100,8 @@ export class ObjectAuthorizer {
 
   /**
    * Returns a tag that identifies an object's state and the code that authorizes it, so that an approval can be cached
-   * until either changes. A command that changes only rows keeps the tag. The tag is random, so it reveals nothing
-   * about the state, and no other replica or process has the same one.
+   * until either changes. The tag stays the same after a command that changes only rows. The tag is random, so it
+   * reveals nothing about the state, and no other replica or process has the same one.
    */
   tagOf(definition: ObjectDefinition, stored: StoredObject | undefined): string {
     const state = stored?.state ?? definition;

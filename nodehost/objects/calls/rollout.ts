@@ -1,6 +1,7 @@
 /**
  * Distinguishes a caller's mistake from a rolling deployment. A host whose module lacks a type or method asks the other
- * hosts for theirs. If one has it, the caller gets an error that clients retry, instead of one that blames the call.
+ * hosts for their types and methods. If another host has the missing type or method, the caller gets an error that
+ * clients retry, instead of an error that blames the call.
  *
  * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` other hosts once per `ROUND_MS` for
  * each app.
@@ -18,7 +19,7 @@ export class UnknownMethod extends OpError {
   readonly #type: string;
   readonly #name: string | undefined;
 
-  /** Without `name`, only the type was asked for. */
+  /** `name` is omitted if the caller asked only for the type. */
   constructor(detail: string, type: string, name?: string) {
     super("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason: "unknownHere" } });
     this.#type = type;
@@ -44,8 +45,8 @@ export interface RolloutDetectorOptions {
 
 /**
  * The timeout for asking the other hosts for their methods, and the minimum interval between such surveys. A call waits
- * for the survey, so this is shorter than one attempt of a client. Otherwise the client would consider this host
- * unresponsive.
+ * for the survey, so this duration is shorter than one attempt of a client. Otherwise the client would consider this
+ * host unresponsive.
  */
 const ROUND_MS = 1_000;
 const HOSTS_MAX = 64;

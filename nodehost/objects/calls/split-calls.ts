@@ -1,7 +1,7 @@
 /**
- * Handles the calls that reach any replica of a shard that is frozen for a split. They wait until the shard is thawed
- * (it serves calls) or retired (its children have taken over). A retired shard forwards them to the child that owns
- * their key.
+ * Handles the calls that reach any replica while its shard is frozen for a split. These calls wait until the shard is
+ * thawed (it serves calls) or retired (its children have taken over). A retired shard forwards them to the child that
+ * owns their key.
  *
  * Invariant: a forwarded call keeps the id, the caller and the checks with which it arrived. The call is forwarded with
  * the host's certificate, which may name any caller and send any operation. Forwarding must not give an object call
@@ -27,7 +27,7 @@ import { WaitingCalls } from "../run/waits.js";
 import { shardStateOf } from "../state/shard-state.js";
 import { childOf } from "../state/split.js";
 
-/** The name of the only event for which calls wait here: the next change of the shard's state. */
+/** Calls wait here for only one event: the next change of the shard's state. This is the name of that event. */
 const NEXT_STATE = "";
 
 type Query = Omit<ObjectCall, "shardId">;
@@ -102,8 +102,8 @@ export class SplitCalls {
   }
 
   /**
-   * Watches the object with this key. It first waits while the shard is being split. Then it watches the child shard
-   * that owns the key if the split has finished, and otherwise this shard, by calling `here`.
+   * Watches the object with this key. It first waits while the shard is being split. If the split has then finished, it
+   * watches the child shard that owns the key. Otherwise it watches this shard, by calling `here`.
    */
   watch(query: Query, key: string, given: ObjectWatchOptions, here: (options: ObjectWatchOptions) => Values): Values {
     const { machine, peers, shardId } = this.#replica;
@@ -111,7 +111,8 @@ export class SplitCalls {
       const options = await this.wait("watch", { ...given, signal });
       if (verdictOf("watch", machine) !== "forwarded") return here(options);
       if (peers.watch === undefined) throw splitError(shardId);
-      // The first value is a linearizable read of the child, so it is not older than any that the reader has seen.
+      // The first value is a linearizable read of the child, so it is not older than any value that the reader has
+      // seen.
       const limit = { timeoutMs: options.timeoutMs ?? CALL_TIMEOUT_MS, signal };
       return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query, true), key }), limit);
     });
@@ -123,8 +124,8 @@ export class SplitCalls {
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
     if (stripBrowserPrefix(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
-    // Do not forward an empty caller name. On the wire it equals no name, and `authorize` may trust a caller without a
-    // name.
+    // Do not forward an empty caller name. On the wire, an empty name looks like a missing name, and `authorize` may
+    // trust a caller without a name.
     if (caller === "") throw splitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };

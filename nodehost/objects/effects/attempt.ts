@@ -1,6 +1,6 @@
 /**
- * One attempt of an effect: calls the application's `run`, and ends when that settles, at the timeout, or when it is
- * aborted. It ends once: whatever `run` does after that is ignored.
+ * One attempt of an effect: calls the application's `run`, and ends when `run` settles, when the timeout passes, or
+ * when the attempt is aborted. An attempt ends only once: whatever `run` does afterwards is ignored.
  */
 
 import { setMaxListeners } from "node:events";
@@ -94,8 +94,8 @@ export class Attempt implements EffectAttemptScope {
 
   mark(): void {
     this.#parts.mark(this.task);
-    // Outside the synchronous call of `run`, this is called only by the watchdog, when the event loop is blocked, or
-    // when the process exits from within the effect.
+    // Outside the synchronous call of `run`, `mark` is called in only two cases: the watchdog finds the event loop
+    // blocked, or the process exits from within the effect.
     if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 
@@ -208,7 +208,7 @@ export class Attempt implements EffectAttemptScope {
 
   #returned(value: unknown): void {
     if (this.state !== "running") return;
-    // Without `done`, the result is not stored, so it may be anything, such as the Response of `fetch`.
+    // Without a `done` handler, the result is not stored, so it may be anything, such as the Response of `fetch`.
     if (this.effect.done === undefined) {
       this.#end(NO_ANSWER, NO_ANSWER);
       return;
@@ -284,9 +284,9 @@ export function reportFailedAttempt(
 }
 
 /**
- * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, for the report about
- * the effect in the shard's log. Below feature level 4, the log cannot hold that failure, so this host remembers the
- * effect instead, and the result is undefined.
+ * Gives up an effect that has failed permanently and has no `failed` handler. Returns the failure, which goes into the
+ * effect's report in the shard's log. Below feature level 4, the log cannot hold that failure, so this host remembers
+ * the effect instead, and the result is undefined.
  */
 export function giveUpEffect(
   replica: ReplicaPort,
