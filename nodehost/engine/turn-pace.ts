@@ -1,7 +1,7 @@
 /**
- * Decides when the engine begins its next turn, a batched pass over its replicas (turn.ts). Normally that is right
- * after the input that has already arrived. A busy host first waits for an append in progress, because fewer turns with
- * more replicas and larger batches cost less.
+ * Decides when the engine begins its next turn, a batched pass over its replicas (turn.ts). Normally a turn begins
+ * right after the input that has already arrived is handled. A busy host first waits for an append in progress, because
+ * fewer turns with more replicas and larger batches cost less.
  */
 import type { TimerHandle, Timers } from "../../shared/env/env.js";
 
@@ -22,8 +22,8 @@ export interface PaceOptions {
 /**
  * On a busy host, delays the next turn (a pass over the replicas) until the running log append has finished. One turn
  * then handles both the replicas that wait for the append and the input that arrives meanwhile. This only pays off
- * while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the next
- * few ticks. A slow disk therefore does not delay work that does not need the disk.
+ * while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, waiting is suspended for the
+ * next few ticks. A slow disk therefore does not delay work that does not need the disk.
  */
 export class TurnPacer {
   readonly #options: PaceOptions;

@@ -15,7 +15,7 @@ import type { Replica } from "./replica.js";
  */
 const GROUP_REPLICAS = 128;
 
-/** The part of a replica that a turn, the engine's pass over its replicas, uses. */
+/** The part of a replica that is used in a turn (the engine's pass over its replicas). */
 export interface TurnReplica extends Pick<Replica, "shardId" | "scheduled" | "step" | "emit" | "apply"> {
   readonly rsm: { readonly backlog: number };
   chargeApply?(tookMs: number): void;
@@ -43,12 +43,12 @@ export interface TurnContext {
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.
  * - send: flushes one buffer per peer, so that the peers write to their logs at the same time as this host.
- * - persist: starts the next append, unless one is in progress. Updates that arrive in the meantime share the next one
- *   (group commit).
+ * - persist: starts the next append, unless one is in progress. Updates that arrive during an append share the next
+ *   append (group commit).
  * - apply: applies committed and durable entries within a time budget, and completes requests.
  *
- * Votes, acknowledgements and the leader's own match index depend on the append. The core creates them when the append
- * is durable, and the next turn sends them.
+ * Votes, acknowledgements and the leader's own match index depend on the append. The Raft core creates these when the
+ * append is durable, and the next turn sends them.
  *
  * A large turn runs the phases for one group of replicas after the other, and persists with the last group.
  *
@@ -99,7 +99,7 @@ export function runTurn<R extends TurnReplica>(
 /**
  * Records how long a replica spent applying entries, logs it if that was slow, and returns the current time. The apply
  * budget is checked between two updates, so a time far above the budget can only come from a single slow update. That
- * is why the log blames `update`.
+ * is why the log message names `update` as the slow method.
  */
 function endOfApply(replica: TurnReplica, startMs: TimeMs, { now, slowCalls }: TurnContext): TimeMs {
   const { shardId } = replica;

@@ -1,6 +1,6 @@
 /**
- * The gRPC method AskHost. It says which replicas this host runs, or asks another host on behalf of a master that
- * cannot reach that host.
+ * The gRPC method AskHost. It says which replicas this host runs. If a master cannot reach another host, the method can
+ * instead ask that host on the master's behalf.
  *
  * Invariants: the caller names a host id, never an address, and only hosts that the masters have published are asked. A
  * request is forwarded only once. At most one request to each host is in flight, however many callers wait for it.

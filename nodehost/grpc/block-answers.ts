@@ -27,7 +27,7 @@ export interface BlockStream {
   errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
 }
 
-/** A received block of calls: its stream, its id in that stream, and the time at which it was started. */
+/** A received block of calls: its stream, its id in that stream, and the time at which the block was started. */
 export interface ReceivedCallBlock {
   readonly stream: BlockStream;
   readonly id: number;

@@ -1,7 +1,7 @@
 /**
- * The host's side of call streams, the bidirectional gRPC streams on which a client sends many calls. It executes calls
- * as they arrive, sends several answers in one message, and grants each client a window: the number of calls that the
- * client may have open.
+ * The host's side of call streams, the bidirectional gRPC streams on which a client sends many calls. The host executes
+ * calls as they arrive, sends several answers in one message, and grants each client a window: the number of calls that
+ * the client may have open.
  *
  * Invariant: each call gets one answer, unless its stream ends.
  */
@@ -34,17 +34,17 @@ import { ShardWaitTracker } from "./shard-waits.js";
 /** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
 const WINDOW_BYTES = 16 * 1024 * 1024;
 /**
- * Maximum bytes per part of a read's answer, and per message. A large read is split so that it does not delay other
- * answers.
+ * Maximum bytes in one part of the answer to a read. A large answer is split so that it does not delay other answers.
  */
 const PART_BYTES = 64 * 1024;
+/** Maximum bytes per message. */
 const MESSAGE_BYTES = 256 * 1024;
 /**
  * The host's window (its limit on open calls) is divided among the active streams. A stream that has had no calls for
  * this long does not count as active.
  */
 const IDLE_MS = 2_000;
-/** Time limit for open calls when the host closes. */
+/** How long a closing host waits for its open calls to be answered. */
 const LEAVE_MS = 400;
 
 /** The host's end of a call stream. */
@@ -60,8 +60,8 @@ export interface CallStreamsOptions {
   readonly limits?: Pick<GrpcServerLimiter, "of">;
   /**
    * Measures the time that calls spend in application code. Expensive calls lower the minimum of the window (the limit
-   * on open calls). Also counts the calls that clients have rejected on their own side under overload, as they report
-   * them to this host.
+   * on open calls). The meter also counts the calls that clients have rejected on their own side under overload. The
+   * clients report those calls to this host.
    */
   readonly meter?: OverloadMeter;
   /** Tells which shards have calls that are queued for time on the event loop. */
@@ -164,16 +164,17 @@ class CallStream implements BlockStream {
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
   /**
-   * The block (batch of calls) that is currently packing answers into its own buffer. Those answers are newer than all
-   * that are in the queue. To keep that order, they are moved to the queue before any further answer is added to it.
+   * The block (batch of calls) that is currently packing answers into its own buffer. The packed answers are newer than
+   * all queued answers. To keep that order, the packed answers are moved to the queue before any further answer is
+   * queued.
    */
   #packing: CallBlockAnswers | undefined;
   #unsentBytes = 0;
   #open = 0;
   #lastId = 0;
   /**
-   * The limit on open calls that this stream enforces, normally the window that was last sent to the client. It does
-   * not shrink while the open calls exceed half of the new window, because the client may have sent them under the
+   * The limit on open calls that this stream enforces, normally the window that was last sent to the client. The limit
+   * does not shrink while the open calls exceed half of the new window, because the client may have sent them under the
    * larger window.
    */
   #granted = 0;
@@ -229,8 +230,8 @@ class CallStream implements BlockStream {
   }
 
   /**
-   * Starts the calls of a message. While some of them wait for a later event loop iteration, the stream is paused, so
-   * that it decodes few further messages.
+   * Starts the calls of a message. While some of these calls wait for a later event loop iteration, the stream is
+   * paused, so that few further messages are decoded.
    */
   #take(message: CallsRequestSent): void {
     const calls = message.calls ?? [];
@@ -302,8 +303,8 @@ class CallStream implements BlockStream {
   }
 
   /**
-   * Admits calls, or throws if they exceed twice the window, or the memory limit. Even if it throws, the calls count as
-   * open until their answers are sent.
+   * Admits calls. Throws if they exceed either the memory limit or twice the window. Even if this method throws, the
+   * calls count as open until their answers are sent.
    */
   #admit(calls: number, bytes: number, memory: CallMemoryAccount): void {
     this.#open += calls;
@@ -403,9 +404,9 @@ class CallStream implements BlockStream {
 
   #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
     const windowCalls = this.#share();
-    // If the window (limit on open calls) is below the usual minimum, the client is told the small window, but the
-    // limit that is enforced is the stream's share of that minimum. The reason is that the window can shrink abruptly
-    // while a burst of calls is already in flight.
+    // If the window (limit on open calls) is below the usual minimum, the client is told the small window. The enforced
+    // limit, however, is the stream's share of the usual minimum, because the window can shrink abruptly while a burst
+    // of calls is already in flight.
     const enforced = Math.ceil(windowCalls * Math.max(1, WINDOW_CALLS_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };

@@ -13,7 +13,7 @@ export const CALL_START_BUDGET_MS = 10;
  */
 export const CALLS_PER_START_BATCH = 256;
 
-/** A callback that starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more of them wait. */
+/** A callback that starts up to CALLS_PER_START_BATCH calls of a stream. Returns true if more calls are waiting. */
 export type CallBatchStarter = () => boolean;
 
 /** Starts the calls of all call streams round-robin, within a time budget for each event loop iteration. */
@@ -22,8 +22,8 @@ export class CallStartScheduler {
   readonly #soon: (call: () => void) => void;
   readonly #waiting: CallBatchStarter[] = [];
   /**
-   * Time spent on starting calls. It is not reset in every event loop iteration, which would need a timer each time,
-   * but only after it reaches CALL_START_BUDGET_MS.
+   * Time spent on starting calls. It is reset only after it reaches CALL_START_BUDGET_MS. Resetting it in every event
+   * loop iteration would need a timer each time.
    */
   #spentMs = 0;
 
@@ -33,8 +33,8 @@ export class CallStartScheduler {
   }
 
   /**
-   * Calls `slice` until it returns false: immediately while CALL_START_BUDGET_MS is not used up, then in later event
-   * loop iterations.
+   * Calls `slice` until it returns false. While CALL_START_BUDGET_MS is not used up, `slice` runs immediately. After
+   * that, it runs in later event loop iterations.
    */
   run(slice: CallBatchStarter): void {
     this.#waiting.push(slice);

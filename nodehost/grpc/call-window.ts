@@ -2,13 +2,13 @@
  * Limits the number of open calls of all call streams together to what the host can answer in a short time. More calls
  * would only wait, and waiting calls take memory and CPU time from the others.
  *
- * This limit, the window, follows Little's law: calls answered per millisecond × (latency + waiting time). The latency
- * is the shortest measured, which is the latency of network and disk alone. That latency is doubled in the formula,
- * because a single shard may use only half of a window.
+ * This limit, the window, follows Little's law: calls answered per millisecond × (latency + waiting time). The formula
+ * uses the shortest measured latency, which is the latency of network and disk alone. It doubles that latency, because
+ * a single shard may use only half of a window.
  *
  * The host cannot measure the round trip to its clients, so the window has a generous minimum. If calls are expensive,
- * that minimum would admit seconds of work. It is then lowered to the number of calls whose application code runs for
- * `WORK_MS` in total.
+ * that minimum would admit seconds of work. The minimum is then lowered to the number of calls whose application code
+ * runs for `WORK_MS` in total.
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 
@@ -65,7 +65,7 @@ export class CallWindow {
     return this.#calls;
   }
 
-  /** The window of each of `streams` streams. */
+  /** Returns the window of one stream, given the number of streams that share the total. */
   share(streams: number): number {
     return Math.max(STREAM_MIN, Math.floor(this.#calls / Math.max(1, streams)));
   }
@@ -78,9 +78,9 @@ export class CallWindow {
   }
 
   /**
-   * Ends the current measurement if it is due, and recomputes the window. Call it after all answers of an event loop
-   * iteration, not between them. Otherwise the remaining answers would count for the next measurement, and the window
-   * would oscillate.
+   * Ends the current measurement if it is due, and recomputes the window. Call this method after all answers of an
+   * event loop iteration, not between two answers. Otherwise the remaining answers would count for the next
+   * measurement, and the window would oscillate.
    */
   measure(nowMs: TimeMs): void {
     const passedMs = nowMs - (this.#sinceMs ?? nowMs);

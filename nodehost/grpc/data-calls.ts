@@ -1,6 +1,6 @@
 /**
- * Proposals, reads and sessions of gRPC clients, both as separate calls and within a call stream. Takes decoded
- * requests and returns replies to encode.
+ * Proposals, reads and sessions of gRPC clients, both as separate calls and within a call stream. The methods take
+ * decoded requests, and return replies that are not yet encoded.
  */
 
 import type { Metadata } from "@grpc/grpc-js";
@@ -22,12 +22,12 @@ import type { Result } from "../rsm/index.js";
 import { holdsObjects, type ObjectService, refuseObjectShard } from "./object-calls.js";
 
 const NOTHING = new Uint8Array(0);
-/** proto: CONSISTENCY_STALE */
+/** The value of CONSISTENCY_STALE in the proto definition. */
 const CONSISTENCY_STALE = 2;
 
 /**
  * The context of a gRPC call: its abort signal, metadata and memory accounting. Calls in a call stream have no signal.
- * They end by their timeout, and their answers are dropped if the client is gone.
+ * They are limited by their timeout, and their answers are dropped if the client is gone.
  */
 export interface GrpcCallContext {
   readonly signal?: AbortSignal;
@@ -236,7 +236,9 @@ export function callOptions(
   return timeoutMs ? { timeoutMs, signal, isRemote } : { signal, isRemote };
 }
 
-/** Returns the result of a request that has completed, and throws the matching error for any other. */
+/**
+ * Returns the result of a request that has completed, and throws the matching error if the request has not completed.
+ */
 export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
   if (outcome.code !== "completed") throw errorOf(outcome);
   return outcome;

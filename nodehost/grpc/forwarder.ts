@@ -1,7 +1,7 @@
 /**
- * Forwards proposals, reads and session calls for shards without a local replica to a host that has a replica, so that
- * clients need no routing. The masters' registry says which hosts these are. Without the registry, the caller gets this
- * host's own error.
+ * If a shard has no local replica, its proposals, reads and session calls are forwarded to a host that has a replica,
+ * so that clients need no routing. The masters' registry says which hosts have one. Without the registry, the caller
+ * gets this host's own error.
  *
  * A call of an object is forwarded only to the host that the caller names. An object's command can crash the host that
  * runs it, and the caller counts how many hosts a command may have crashed. So the caller must choose each host itself.
@@ -39,8 +39,8 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 /** Metadata key of forwarded calls. */
 export const FORWARDED_METADATA_KEY = "drumline-forwarded";
 /**
- * Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither the name
- * nor the role.
+ * Metadata key that marks a forwarded call as carrying the name and role of its caller. Hosts before 0.4 send neither
+ * the name nor the role.
  */
 export const FOR_CALLER_METADATA_KEY = "drumline-for-caller";
 
@@ -54,10 +54,10 @@ export interface ForwarderOptions {
   /** Certificate of this host, if it has one. */
   readonly tls: MutualTls | undefined;
   readonly now: () => number;
-  /** 0 while this host has joined no deployment. */
+  /** Returns this host's deployment id, or 0 while the host has not joined a deployment. */
   readonly deploymentId?: () => number;
   readonly metrics?: Metrics;
-  /** Default: gRPC. */
+  /** The network over which calls are forwarded. Default: gRPC. */
   readonly network?: ApiNetwork | undefined;
 }
 
@@ -77,8 +77,9 @@ export class Forwarder {
   readonly #links = new Map<string, HostLink>();
   readonly #ranking: HostRanking;
   /**
-   * The links to other hosts for forwarded calls that carry the original caller's name. They are keyed by the metadata
-   * of the caller's stream or watch, then by the target address. The streams of these links close when idle.
+   * Links to other hosts, used for those forwarded calls that carry the original caller's name. The links are keyed by
+   * the metadata of the caller's stream or watch, then by the target address. The streams of these links close when
+   * idle.
    */
   readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
@@ -131,8 +132,8 @@ export class Forwarder {
   }
 
   /**
-   * Passes a call of objects to the host that the caller names. Resolves to undefined if the named host turns out to be
-   * this host, which happens if the caller knows it under another address.
+   * Passes an object call to the host that the caller names. Resolves to undefined if the named host turns out to be
+   * this host, which happens if the caller knows this host under another address.
    */
   async forwardTo(
     { address, objectCall, objectList }: ForwardSent,
@@ -222,8 +223,8 @@ function isLocalRefusal(refusal: unknown): boolean {
 }
 
 /**
- * Returns the error for a forwarded call whose connection broke. It is not DL_ERR_UNREACHABLE, because the caller can
- * still reach this host.
+ * Returns the error for a forwarded call whose connection broke. The error code is not DL_ERR_UNREACHABLE, because the
+ * caller can still reach this host.
  */
 function brokenConnectionError(address: string, { outcome, message }: OpError): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", `${address}, which had the forwarded call: ${message}`, { outcome });

@@ -62,8 +62,8 @@ export interface GrpcService {
   /** Address with the port that is actually bound. */
   readonly address: string;
   /**
-   * Serves a call stream of a client in the same process, without a connection. Undefined if the options have a
-   * `guard`, which checks the role of callers and needs a connection to identify them.
+   * Serves a call stream of a client in the same process, without a connection. This field is undefined if the options
+   * have a `guard`: a guard checks the role of callers, and needs a connection to identify them.
    */
   readonly serveLocal: ((stream: CallsDuplex) => void) | undefined;
   close(): Promise<void>;
@@ -140,8 +140,8 @@ export function bindServer(server: Server, address: string, guard?: Guard): Prom
 }
 
 /**
- * Converts a failure to bind into an OpError. It searches the message, because grpc-js reports the error codes of the
- * operating system only there.
+ * Converts a failure to bind into an OpError. Searches the error's message, because grpc-js reports the operating
+ * system's error codes only in the message.
  */
 function bindError(address: string, error: Error): OpError {
   const options = { cause: error };
@@ -359,7 +359,7 @@ function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
 
 /**
  * Returns a function that gives the host's deployment id. The result is 0 while the host has the default id and has had
- * no replica, because it may still adopt the id of its masters.
+ * no replica, because such a host may still adopt the id of its masters.
  */
 function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => number {
   let hasJoined = false;
@@ -371,9 +371,9 @@ function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => 
 }
 
 /**
- * Refuses calls that are meant for another deployment. A reinstalled machine can create a new deployment at the address
- * of a former host, with the same shard ids. Without certificates, only the deployment id distinguishes the new host
- * from the former one.
+ * Refuses calls that are meant for another deployment. A reinstalled machine can create a new deployment that has the
+ * same shard ids, at the address of a former host. Without certificates, only the deployment id distinguishes the new
+ * host from the former one.
  */
 function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
   return (_method, call) => {

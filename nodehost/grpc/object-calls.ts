@@ -98,9 +98,9 @@ export class ObjectService {
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
     demandRoleFor(request, metadata);
-    // Check the shard's app first. A host that has loaded no objects fails the call below as "not ready", even if the
-    // shard runs another app. A backup must be able to distinguish a shard that is not ready from a shard of another
-    // app.
+    // Check the shard's app first. On a host that has loaded no objects, the call below fails as "not ready", even if
+    // the shard runs another app. A backup must be able to distinguish a shard that is not ready from a shard of
+    // another app.
     if (operation?.checksApp) throwUnlessObjectShard(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
@@ -162,7 +162,7 @@ export class ObjectService {
     };
   }
 
-  /** Forwards a call to another host, which the caller cannot reach directly. That host checks the caller again. */
+  /** Forwards a call to a host that the caller cannot reach directly. The target host checks the caller again. */
   async forward(request: ForwardSent, limit: ObjectLimit): Promise<AnswerSent> {
     const { objectCall, objectList } = request;
     if (objectCall) demandRoleFor(objectCall, limit.metadata);
@@ -192,7 +192,7 @@ export class ObjectService {
   /**
    * Returns the caller's name, or undefined without authentication. The server's authentication guard writes each
    * sender's name into the metadata, unless the sender is a host or a master. So a missing name means that a host or a
-   * master is calling, and these may call on behalf of the caller `named`.
+   * master is calling, and hosts and masters may call on behalf of the caller given in `named`.
    */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;
@@ -220,8 +220,8 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
   if (stripBrowserPrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
   if (!isOperationCall({ type })) return;
-  // An unknown operation needs "admin", because this host may forward it to a host of a later version, which knows the
-  // operation and trusts this host's certificate.
+  // An unknown operation needs "admin", because this host may forward it to a host of a later version. That host knows
+  // the operation and trusts this host's certificate.
   const role = operationOf(request)?.role ?? "admin";
   if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
 }
@@ -240,13 +240,13 @@ function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metada
   return { ...call, type, needsSchema: isFromBrowser || call.needsSchema, needsAuthorize: isFromBrowser };
 }
 
-/** True if this host runs a replica of the shard, and its state machine is that of replicated objects. */
+/** True if this host runs a replica of the shard, and that replica's state machine holds replicated objects. */
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
   const machine = host.machineOf(shardId);
   return machine !== undefined && HOLDS_OBJECTS in machine;
 }
 
-/** Throws DL_ERR_INVALID_OPERATION if the shard runs here with another kind of state machine. */
+/** Throws DL_ERR_INVALID_OPERATION if the shard runs on this host with a state machine that does not hold objects. */
 export function throwUnlessObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
   if (host.machineOf(shardId) === undefined || holdsObjects(host, shardId)) return;
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);

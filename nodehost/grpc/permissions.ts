@@ -1,5 +1,5 @@
 /**
- * Required role for each call of the gRPC API of a host. The type makes sure that no call is missing.
+ * Required role for each call of the gRPC API of a host. The table's type ensures that no call is missing.
  * docs/operate/security.md explains the roles.
  */
 import type { RoleTable } from "../../shared/access/index.js";
@@ -25,7 +25,7 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   askHost: "operate",
   markState: "operate",
   requestLeaderTransfer: "operate",
-  // These write to any path on the host's machine that the caller chooses.
+  // These calls write to the host's machine, at any path that the caller chooses.
   requestSnapshot: "admin",
   exportPinned: "admin",
   // Needs "admin" because it releases the shard's previous pinned (captured) state, which may belong to a backup in

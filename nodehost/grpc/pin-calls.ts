@@ -3,8 +3,8 @@
  * state of a replica and keeps it (a "pin"). Later, ExportPinned writes that state to a directory, or StreamExport
  * sends it.
  *
- * Invariant: a pin is released when its PinState call ends, so a master that dies leaves no pin behind. The next pin of
- * the shard also releases it, because a master that is frozen or cut off keeps its call open.
+ * Invariant: a pin is released when its PinState call ends, so a master that dies leaves no pin behind. A pin is also
+ * released when its shard is pinned again, because a master that is frozen or cut off keeps its call open.
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -30,8 +30,8 @@ export function pinHandlers(host: HostCalls): PinHandlers {
   };
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
-      // Only shards of objects can be pinned. A pin is a prepared snapshot that may coexist with an ordinary one, and a
-      // custom state machine need not support two prepared snapshots at a time.
+      // Only shards of objects can be pinned. A pin is a prepared snapshot that may coexist with an ordinary snapshot.
+      // A custom state machine is not required to support two prepared snapshots at a time.
       throwUnlessObjectShard(host, shardId);
       await pins.get(shardId)?.close();
       const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));

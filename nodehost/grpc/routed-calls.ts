@@ -147,8 +147,8 @@ export class RoutedCalls {
  * Relays the newest reply of a watch that runs on another host. While a reply waits for a slow reader, it counts
  * against the memory limit.
  *
- * A reply's data is cleared after delivery. Otherwise its memory would not be freed, because the generators that pass a
- * reply on keep a reference to it while they wait for the next one.
+ * A reply's data is cleared after delivery. Otherwise its memory would not be freed, because each generator that
+ * forwards a reply keeps a reference to that reply while it waits for the next one.
  */
 async function* relay(source: AsyncIterable<Relayed>, limit: GrpcCallContext): AsyncGenerator<WatchReply> {
   const waiting = limit.bytes.sibling();

@@ -1,6 +1,6 @@
 /**
  * Tells clients how long the calls of a shard currently wait on this host. A client sees only its own calls, so it
- * cannot tell a call that waits behind those of other clients from a call to a stuck replica. The client must not
+ * cannot tell whether its call is queued behind other clients' calls, or the replica is stuck. The client must not
  * switch hosts unless the replica is stuck. Repeating a merely queued call on another host would run it twice, and add
  * to the load that made it wait.
  */

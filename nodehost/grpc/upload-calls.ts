@@ -2,8 +2,8 @@
  * The gRPC methods with which a restore uploads an export to this host, and starts the first replica of the restored
  * shard from that export.
  *
- * Invariant: a replica id is started from an export only once. So only the data set (data directory) that the masters
- * chose may import the export, and it may not do so after the replica's data was removed. A second start would make the
+ * Invariant: a replica id is started from an export only once. So the export may be imported only into the data set
+ * (data directory) that the masters chose, and not after the replica's data was removed. A second start would make the
  * replica the only voter of a shard that has continued without it.
  */
 import { OpError } from "../../shared/errors.js";

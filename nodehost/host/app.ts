@@ -23,12 +23,12 @@ export interface HostStartContext {
 
 /**
  * Starts code beside the host, such as a server. `drumline nodehost` and `drumline serve` call it once per host, and
- * report the host as ready only when it has returned. If it throws, the host does not start. `NodeHost.open` does not
- * call it, because a program that embeds a host runs such code itself.
+ * report the host as ready only when this hook has returned. If the hook throws, the host does not start.
+ * `NodeHost.open` does not call the hook, because a program that embeds a host runs such code itself.
  */
 export type OnHostStart = (context: HostStartContext) => unknown;
 
-/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on it. */
+/** A named factory that a NodeHost process registers, so that the masters can start shards of this app on that host. */
 export type App =
   | {
       readonly name: string;

@@ -1,7 +1,7 @@
 /**
- * Closes everything that was opened, in reverse order. A failed step does not prevent the others. Steps that exceed the
- * time limit, for example because a disk hangs, are not awaited any longer. Their resources are left to be freed when
- * the process exits.
+ * Closes everything that was opened, in reverse order. A failed step does not prevent the other steps from running.
+ * Steps that exceed the time limit, for example because a disk hangs, are not awaited any longer. Their resources are
+ * left to be freed when the process exits.
  *
  * Invariant: the `last` step, which releases the directory lock, runs only if all other steps have ended.
  */
@@ -28,8 +28,8 @@ export class CleanupStack {
   }
 
   /**
-   * Rejects with the first error, or with DL_ERR_TIMEOUT (outcome `unknown`) if the steps do not end within
-   * `timeoutMs` in total.
+   * Runs the steps. Rejects with the first error of a step, or with DL_ERR_TIMEOUT (outcome `unknown`) if the steps do
+   * not end within `timeoutMs` in total.
    */
   async run(env: Env, timeoutMs: number): Promise<void> {
     const late: string[] = [];
