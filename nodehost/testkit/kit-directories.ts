@@ -1,7 +1,7 @@
 /**
  * Provides real directories for the conformance check of on-disk state machines. A simulated crash copies the files as
- * they are: it loses data in the memory of the process, like a kill, but not data in the page cache. To test a power
- * loss, the state machine needs a simulated disk.
+ * they are. Like a kill, it loses the data in the process's memory, but keeps the data in the page cache. To test a
+ * power loss, the state machine needs a simulated disk.
  */
 import { cp, mkdir, mkdtemp } from "node:fs/promises";
 import * as path from "node:path";
@@ -10,7 +10,7 @@ import type { KitDisk } from "../rsm/index.js";
 
 /**
  * Returns a `disk` for `checkStateMachine` that keeps its files in a real directory. The directory is created if it is
- * missing. Files that earlier checks left in it are harmless.
+ * missing. Leftover files from earlier checks are harmless.
  */
 export function kitDirectories(directory: string): KitDisk {
   const next = async (): Promise<string> => {

@@ -1,6 +1,6 @@
 /**
- * Conformance checks of on-disk state machines: `open` returns the index of the state that the state machine has;
- * synced state survives a restart and a crash; a recovery that a crash interrupts is either complete or repeated.
+ * Conformance checks of on-disk state machines: `open` returns the index of the machine's current state. Synced state
+ * survives a restart and a crash. If a crash interrupts a recovery, the recovery is either complete or repeated.
  *
  * After each restart or crash, the state is compared with that of a reference state machine, which applied the same
  * entries one by one. Then the remaining commands are applied, and their results and the final hash must equal those of
@@ -18,7 +18,9 @@ import type { MachinePlace } from "../rsm/state-machine.js";
 export interface OnDiskMachineCheckOptions {
   readonly disk: KitDisk;
   readonly commands: readonly Uint8Array[];
-  /** Creates a state machine and opens it. Throws unless `open` returns an index within the range. */
+  /**
+   * Creates a state machine and opens it. Throws unless the machine's `open` returns an index in the range `indexes`.
+   */
   readonly open: (
     place: MachinePlace,
     indexes: readonly [number, number],
@@ -31,8 +33,9 @@ type CheckName = Parameters<OnDiskMachineCheckOptions["report"]>[0];
 /** Checks that an on-disk state machine has the right state after restarts and crashes. */
 export class OnDiskMachineCheck {
   readonly #parts: OnDiskMachineCheckOptions;
-  /** Expected results of each command, and expected state hashes after 0, 1, 2, … commands. */
+  /** Expected result of each command. */
   readonly #results: string[] = [];
+  /** Expected state hashes after 0, 1, 2, … commands. */
   readonly #hashes: (string | undefined)[] = [];
 
   constructor(parts: OnDiskMachineCheckOptions) {
@@ -104,7 +107,7 @@ export class OnDiskMachineCheck {
     await source.machine.close();
     const place = await disk.place();
     const { machine } = await open(place, [0, 0]);
-    // Recovery must replace the whole state, so give the state machine an earlier one first.
+    // Recovery must replace the whole state, so first give the state machine an earlier state.
     await machine.apply(0, few, 1);
     await machine.sync();
     await machine.recover(saved, 64, disk);

@@ -2,9 +2,9 @@
  * Simulates a broker and its buses within one process. It uses injected time and randomness, so the same seed produces
  * the same run.
  *
- * It can lose, delay, duplicate and reorder messages, stop the broker, deny subscriptions, and cut off a bus, which may
- * notice that only later. As with NATS, messages from one bus to another stay in order unless reordering is enabled, and
- * nothing is stored for a bus that is disconnected.
+ * It can lose, delay, duplicate and reorder messages, stop the broker, deny subscriptions, and cut a bus off from the
+ * broker. The bus may notice the cut only later. As with NATS, messages from one bus to another stay in order unless
+ * reordering is enabled, and nothing is stored for a bus that is disconnected.
  */
 
 import { BusCore, type BusLink } from "../../../shared/bus/bus-core.js";
@@ -15,7 +15,7 @@ import { silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 
-/** The faults that a simulated broker injects. Probabilities are from 0 to 1, for each message. */
+/** The faults that a simulated broker injects. Each probability is from 0 to 1 and applies per message. */
 export interface SimFaults {
   /** Probability that a message is not delivered to a subscription. */
   readonly lossRate: number;
@@ -40,7 +40,7 @@ export interface SimBrokerOptions {
   readonly reconnectMaxMs?: number;
 }
 
-/** Numbers of broker messages. Each part of a split payload counts. */
+/** Counts of broker messages. Each part of a split payload counts as one message. */
 export interface SimBusStats {
   readonly published: number;
   readonly delivered: number;
@@ -59,24 +59,27 @@ interface SimEndpoint {
   readonly name: string;
   readonly core: BusCore;
   readonly subscriptions: Map<number, string>;
-  /** Number of connects. Messages sent during an earlier connection are not delivered. 0 before the first connect. */
+  /**
+   * How many times the bus has connected; 0 before the first connection. Messages sent during an earlier connection are
+   * not delivered.
+   */
   epoch: number;
   connected: boolean;
   cut: boolean;
   closed: boolean;
   pendingTimer: TimerHandle | undefined;
-  /** Messages in flight by sending bus, oldest first. */
+  /** Messages in flight, keyed by the name of the sending bus. Each queue has its oldest message first. */
   readonly inFlight: Map<string, (() => void)[]>;
 }
 
-/** Simulates a broker in memory that loses, duplicates, delays and reorders messages as configured. */
+/** An in-memory broker that loses, duplicates, delays and reorders messages as configured. */
 export class SimBroker {
   readonly #env: SimBrokerOptions["env"];
   readonly #frameBytesMax: number;
   readonly #reconnectMinMs: number;
   readonly #reconnectMaxMs: number;
   readonly #endpoints = new Map<string, SimEndpoint>();
-  /** Selects the subscriptions that are denied, by the name of the bus. */
+  /** Maps the name of a bus to a predicate that selects its denied subscriptions. */
   readonly #denied = new Map<string, (pattern: string) => boolean>();
   readonly #stats = { published: 0, delivered: 0, lost: 0, duplicated: 0 };
   #faults: SimFaults;
@@ -135,7 +138,8 @@ export class SimBroker {
   }
 
   /**
-   * Stops all messages between this bus and the broker. The bus notices after `noticedAfterMs`; default: immediately.
+   * Stops all messages between the named bus and the broker. The bus notices the cut after `noticedAfterMs`, or
+   * immediately by default.
    */
   cut(name: string, options: { readonly noticedAfterMs?: number } = {}): void {
     const endpoint = this.#endpoint(name);
@@ -155,9 +159,9 @@ export class SimBroker {
   }
 
   /**
-   * Ends the subscriptions of this bus and refuses new ones, as NATS does for a user who lacks the permission. The bus
-   * can still publish. This also applies to a later bus of the same name. `isDenied` gets the subject of each
-   * subscription; default: all are denied.
+   * Ends the subscriptions of the named bus and refuses new ones, as NATS does for a user who lacks the permission. The
+   * bus can still publish. The denial also applies to a later bus of the same name. `isDenied` gets the subject of each
+   * subscription. By default, all subscriptions are denied.
    */
   denySubscriptions(name: string, isDenied: (pattern: string) => boolean = () => true): void {
     this.#denied.set(name, isDenied);
@@ -166,7 +170,9 @@ export class SimBroker {
     for (const [sid, pattern] of endpoint.subscriptions) this.#subscribe(endpoint, sid, pattern);
   }
 
-  /** Ends `denySubscriptions`. The bus receives messages again after its next attempt, within five seconds. */
+  /**
+   * Ends `denySubscriptions`. The bus receives messages again after its next attempt to subscribe, within five seconds.
+   */
   allowSubscriptions(name: string): void {
     this.#denied.delete(name);
   }
@@ -179,7 +185,7 @@ export class SimBroker {
   }
 
   /**
-   * Delivers a reply of the broker itself to a bus. Such replies keep their order, and are lost only with the
+   * Sends a bus a reply that comes from the broker itself. Such replies keep their order, and are lost only with the
    * connection.
    */
   #answer(endpoint: SimEndpoint, hand: () => void): void {
@@ -305,8 +311,8 @@ export class SimBroker {
   }
 
   /**
-   * Returns true with this probability. It only draws a random number if the rate is above 0. So a disabled fault uses
-   * up no random numbers, and has no influence on the other random decisions.
+   * Returns true with probability `rate`. A random number is drawn only if the rate is above 0. So a disabled fault
+   * uses up no random numbers, and has no influence on the other random decisions.
    */
   #chance(rate: number): boolean {
     return rate > 0 && this.#env.random.next() < rate;

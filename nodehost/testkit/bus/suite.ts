@@ -1,8 +1,8 @@
 /**
- * Conformance tests for implementations of Bus. Registers tests with node:test when it is called.
+ * Conformance tests for implementations of Bus. Calling `busSuite` registers the tests with node:test.
  *
- * The tests do not wait for time to pass, but for events of the bus. To make sure that a subscription is active, they
- * wait for a message that the same bus sends to itself after subscribing.
+ * The tests do not wait for time to pass, but for events of the bus. To make sure that a subscription is active, the
+ * subscribing bus then sends a message to itself, and the test waits for that message.
  */
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
@@ -55,7 +55,7 @@ async function settled(bus: Bus, name: string): Promise<void> {
   });
 }
 
-/** Collects messages; `count(n)` resolves when there are n. */
+/** Collects messages. The returned `count(n)` resolves once n messages have arrived. */
 function collect(bus: Bus, pattern: string) {
   const messages: BusMessage[] = [];
   let wake = (): void => {};

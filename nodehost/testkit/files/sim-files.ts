@@ -1,9 +1,9 @@
 /**
  * SimDisk: a disk in memory that can lose everything that is not durable, for the simulator and crash tests.
  *
- * Reads see a write immediately. The write is durable when its promise resolves (durable handle), or after `sync`.
- * `crash` keeps any subset of what was not durable: blocks, parts of blocks, sizes, names. Operations in flight at a
- * crash never settle, as in a dead process. `makeDirectory` is durable when it resolves.
+ * Reads see a write immediately. A write through a durable handle is durable when its promise resolves. Any other write
+ * is durable after `sync`. `crash` keeps any subset of what was not durable: blocks, parts of blocks, sizes, names.
+ * Operations in flight at a crash never settle, as in a dead process. `makeDirectory` is durable when it resolves.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
@@ -35,9 +35,9 @@ export interface SimOperation {
  */
 export type SimFault = "EIO" | "EIOAfter" | "ENOSPC" | "stuck" | "stop";
 
-/** Duration of operations and capacity of the disk. Default: one microtask, and unlimited capacity. */
+/** The disk's latency and capacity. By default, an operation takes one microtask and the capacity is unlimited. */
 export interface SimDiskOptions {
-  /** Required for `latencyMs`. An operation settles after that time, or after one microtask if it is 0. */
+  /** Required for `latencyMs`. An operation settles after its latency, or after one microtask if the latency is 0. */
   readonly timers?: Timers;
   readonly latencyMs?: (operation: SimOperation) => number;
   /** Writes beyond this size fail with ENOSPC. */
@@ -59,7 +59,7 @@ export class SimDisk implements Files {
   fault: ((operation: SimOperation) => SimFault | undefined) | undefined;
   /** May be changed at any time, to fill or enlarge the disk. */
   capacityBytes: number;
-  /** Additional time of each write through a durable handle, such as that of the log. Requires `timers`. */
+  /** Extra latency of each write through a durable handle, such as the log's handle. Requires `timers`. */
   durableWriteMs: ((bytes: number) => number) | undefined;
 
   constructor(options: SimDiskOptions = {}) {
@@ -75,7 +75,7 @@ export class SimDisk implements Files {
     return this.#usedBlocks * SIM_BLOCK_BYTES;
   }
 
-  /** Resolves after a fault "stop". Then crash the disk and reopen it. */
+  /** Resolves after a "stop" fault. The caller should then crash the disk and reopen it. */
   whenStopped(): Promise<void> {
     if (this.#stopped) return Promise.resolve();
     return new Promise((resolve) => {
@@ -118,7 +118,7 @@ export class SimDisk implements Files {
     }
   }
 
-  /** Simulates a failed sync: any part of the file's unsynced data is lost, for reads too. */
+  /** Simulates a failed sync: any part of the file's unsynced data may be lost, and reads no longer see that part. */
   forget(path: string, random: () => number): void {
     const entry = this.#find(path);
     if (entry instanceof SimFile) entry.forget(random);
@@ -160,7 +160,10 @@ export class SimDisk implements Files {
     return this.#root.copy();
   }
 
-  /** Restarts on a copy from `image`. If `only` is given, replaces only that top-level directory. */
+  /**
+   * Restarts the disk with the content that `image()` has copied. If `only` is given, replaces only that top-level
+   * directory.
+   */
   restore(image: SimDirectory, only?: string): void {
     this.kill();
     const old = image.copy();
@@ -310,8 +313,8 @@ export class SimDisk implements Files {
   }
 
   /**
-   * Runs one disk operation, with its injected fault and latency. `begin` takes effect immediately, and returns the
-   * function that runs when the operation settles.
+   * Runs one disk operation, with its injected fault and latency. `begin` takes effect immediately. It returns a second
+   * function, which runs when the operation settles.
    */
   #run<T>(kind: SimOperationKind, path: string, begin: () => () => T, extraMs = 0): Promise<T> {
     this.#operations += 1;

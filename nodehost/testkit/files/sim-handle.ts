@@ -13,7 +13,7 @@ export interface DiskAccess {
   /** `bytes` is the size of a write. */
   run<T>(kind: SimOperationKind, begin: () => () => T, bytes?: number): Promise<T>;
   nextMark(): number;
-  /** Takes disk space for new blocks. Throws ENOSPC. */
+  /** Reserves disk space for new blocks. Throws ENOSPC if they do not fit. */
   reserve(blocks: number): void;
 }
 

@@ -1,9 +1,9 @@
 /**
  * Files and directories of SimDisk, with separate durable and unsynced state.
  *
- * A block (4 KiB) has its durable content and every version written since. A crash keeps one of them, or a mixture of
- * their 512-byte sectors. A directory has its durable names and the later changes, each as a whole operation, such as a
- * rename. A crash keeps any subset of these operations.
+ * A block (4 KiB) has its durable content and every version written since. A crash keeps one of these contents, or a
+ * mixture of their 512-byte sectors. A directory has its durable names and the changes made since. Each change is a
+ * whole operation, such as a rename. A crash keeps any subset of these operations.
  */
 export const SIM_BLOCK_BYTES = 4096;
 const SECTOR_BYTES = 512;
@@ -11,8 +11,9 @@ const ZERO_BLOCK = new Uint8Array(SIM_BLOCK_BYTES);
 
 /** Data that a power loss has removed. */
 export interface SimLosses {
-  /** Blocks that fell back to an older version; `tornBlocks` counts those with sectors of several versions. */
+  /** Number of blocks that fell back to an older version. */
   lostBlocks: number;
+  /** Number of blocks that have sectors of several versions. */
   tornBlocks: number;
   /** Creations, renames and removals that were lost. */
   lostNames: number;
@@ -62,8 +63,8 @@ export class SimFile {
    * `makeDurable` is called with at least this number.
    */
   write(bytes: Uint8Array, position: number, mark: number): void {
-    // The blocks that this write fills completely can all be views of this one copy, because the content of a block is
-    // never modified in place.
+    // A block's content is never modified in place. So if this write fills blocks completely, those blocks can all be
+    // views of one copy of `bytes`.
     const copy = new Uint8Array(bytes);
     for (let at = 0; at < bytes.length; ) {
       const number = Math.floor((position + at) / SIM_BLOCK_BYTES);
@@ -85,8 +86,8 @@ export class SimFile {
   }
 
   /**
-   * Makes the file size and the writes with sequence numbers up to `mark` durable. With `range`, only blocks that
-   * overlap it.
+   * Makes the file size and the writes with sequence numbers up to `mark` durable. If `range` is given, only the blocks
+   * that overlap the range become durable.
    */
   makeDurable(mark: number, range?: { readonly position: number; readonly length: number }): void {
     for (const number of [...this.#dirty]) {

@@ -3,7 +3,7 @@
  * LogDb on the same store finds everything that was acknowledged. `store.crash()` simulates a power loss: appends in
  * flight are lost and never settle, and the old LogDb is dead.
  *
- * Invariant: an append changes the store when its promise resolves, all or nothing, in call order.
+ * Invariant: an append changes the store atomically when its promise resolves. Appends take effect in call order.
  */
 
 import type { Env } from "../../../shared/env/env.js";
@@ -42,7 +42,7 @@ export class MemoryLogStore {
   readonly replicas = new Map<string, MemoryReplica>();
   readonly removed = new Map<string, ReplicaKey>();
   sequence = 0;
-  /** Incremented by every open and crash, which disconnects older LogDbs from the store. */
+  /** Incremented whenever a LogDb is opened or the store crashes. Each increment disconnects older LogDbs. */
   epoch = 0;
 
   /** Simulates a power loss: appends in flight never settle, and the LogDb that is open on this store is dead. */
@@ -59,13 +59,13 @@ export interface MemoryLogDbOptions {
   readonly latencyMs?: () => number;
   readonly env?: Env;
   /**
-   * Called once when the log fails: after `fault` has returned "broken", or when an append for which it returned
-   * "stuck" exceeds the write deadline.
+   * Called once when the log fails. The log fails after `fault` has returned "broken", or when `fault` has returned
+   * "stuck" for an append and that append exceeds the write deadline.
    */
   readonly onFatal?: (error: FatalStorageError) => void;
   /**
-   * Called before each append: "full" refuses it (DL_ERR_DISK_FULL), "broken" makes the log fail, "stuck" never
-   * settles.
+   * Called before each append. If it returns "full", the append is refused (DL_ERR_DISK_FULL). With "broken", the log
+   * fails. With "stuck", the append never settles.
    */
   readonly fault?: () => "full" | "broken" | "stuck" | undefined;
 }
@@ -187,7 +187,7 @@ class MemoryLogDb implements LogDb {
     return this.#store.epoch !== this.#epoch || this.#fatal !== undefined;
   }
 
-  /** Starts the append at the head of the queue, which stays there until it settles. */
+  /** Starts the first append in the queue. That append stays at the head of the queue until it settles. */
   #next(): void {
     const head = this.#waiting[0];
     if (head === undefined) {

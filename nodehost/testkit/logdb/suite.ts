@@ -16,7 +16,7 @@ import {
 
 /** An implementation that can be closed and opened again. */
 export interface LogDbUnderTest {
-  /** Opens the log. After a `close`, it must return everything that was acknowledged. */
+  /** Opens the log. When reopened after a `close`, the log must return everything that was acknowledged. */
   open(): Promise<LogDb>;
   /** Called after each test. */
   cleanup(): Promise<void>;
@@ -337,7 +337,7 @@ function randomRuns(each: Each): void {
       const random = seededRandomFunction(seed);
       const model = new LogModel();
       let db = await open();
-      // Each run continues with the log of the previous one, whose replicas are removed first.
+      // Each run reuses the log of the previous run, and first removes the replicas in that log.
       await forget(db);
       for (const key of db.list().removed) model.removed.add(`${key.shardId}/${key.replicaId}`);
       const workload = new Workload(random, model, 6000);

@@ -1,6 +1,6 @@
 /**
- * Helpers of the LogDb test suite: a seeded random generator, blocks, and a model of the log with random appends that
- * fit it. The model is deliberately naive: one map entry per log entry.
+ * Helpers of the LogDb test suite: a seeded random generator, entry blocks, a model of the log, and random appends that
+ * fit the model. The model is deliberately naive: one map entry per log entry.
  */
 import { BlockBuilder, type EntryBlock, EntryType, entriesOf, sealBlock } from "../../../shared/raft/block.js";
 import { encodeMembership } from "../../../shared/raft/membership-codec.js";
@@ -10,7 +10,7 @@ import { emptyMembership } from "../../../shared/types/membership.js";
 import type { BootstrapRecord, LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
 import { seededRandom } from "../seeded-random.js";
 
-/** Returns a function that generates random numbers in [0, 1), which depend only on the seed. */
+/** Returns a function that generates random numbers in [0, 1). The numbers depend only on the seed. */
 export function seededRandomFunction(seed: number): () => number {
   return seededRandom(seed).next;
 }
@@ -255,7 +255,7 @@ export class Workload {
       this.#salt += 1;
       const bytes = this.#random() < 0.2 ? this.#int(this.#bytesMax) : 0;
       const block = makeBlock(key.shardId, next, term, { count: 1 + this.#int(4), salt: String(this.#salt), bytes });
-      // Sometimes drop the block's last entry, to imitate a block that a leader has cut out of an older block.
+      // Sometimes drop the block's last entry, as if a leader had cut this block out of an older block.
       const clipped =
         i === 0 && block.count > 1 && this.#random() < 0.2 ? block.clip(block.first, block.last - 1) : block;
       blocks.push(clipped);
