@@ -1,4 +1,7 @@
-/** The formats of exports and snapshots, for masters and commands that work on backups. This module is not public. */
+/**
+ * The formats of exports and snapshots, for the masters and the commands when they work on backups. This module is not
+ * public.
+ */
 export {
   EXPORTED_DESCRIPTION,
   EXPORTED_SNAPSHOT,

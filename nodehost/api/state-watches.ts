@@ -7,7 +7,8 @@
  *   without a restart in between, so its state only moves forward.
  * - A reader does not mistake stale state for current. A replica ends its watches if it has not heard from a leader for
  *   an election timeout, or if it hears from its leader but cannot follow its log. Heartbeats do not tell how far a
- *   replica is behind, so a replica that applies nothing in an active shard is checked with a linearizable read.
+ *   replica is behind. So if a replica applies no entries while its shard is active, a linearizable read checks the
+ *   replica.
  * - A watch keeps no large answer in memory. Answers therefore do not pass through a generator: a waiting generator
  *   keeps its variables, and so would keep the last answer.
  */
@@ -29,9 +30,9 @@ import { type Calls, completed } from "./calls.js";
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const POLL_MS = 100;
 /**
- * Timeout of the linearizable read that checks whether a replica keeps up, in election timeouts. It is long, because a
- * healthy replica also applies nothing while its state machine saves a snapshot. The long timeout does not delay the
- * detection of a full disk, which fails the read immediately.
+ * A linearizable read checks whether a replica keeps up, and fails after this many election timeouts. The timeout is
+ * long, because even a healthy replica applies no entries while its state machine saves a snapshot. The long timeout
+ * does not delay the detection of a full disk, which fails the read immediately.
  */
 const CHECK_TIMEOUTS = 10;
 /**
@@ -39,13 +40,15 @@ const CHECK_TIMEOUTS = 10;
  * host together make at most 10,000 queries per second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
-/** A query that takes longer than this runs at background priority, in the time that calls leave free (slicer.ts). */
+/**
+ * A query that takes longer than this runs at background priority, in the time that is not used by calls (slicer.ts).
+ */
 const COSTLY_MS = 0.5;
 /**
  * A query that finds the same answer again was wasted, so its watch pauses for a multiple of the query's duration. The
- * multiple is `perWatch` times the number of watches that pause in this way, including this one. For example, if two
- * others are pausing, a wasted query of 1 ms is followed by a pause of 27 ms. The multiple is limited to `max`, so that
- * many watches do not lag on an idle host.
+ * multiple is `perWatch` times the number of watches that pause in this way, including the watch itself. For example,
+ * if two other watches are pausing, a wasted query of 1 ms is followed by a pause of 27 ms. The multiple is limited to
+ * `max`, so that many watches do not lag on an idle host.
  */
 const WASTE_PAUSE = { perWatch: 9, max: 50 };
 /**
@@ -59,12 +62,13 @@ const KEPT_LENGTH_MAX = 1024;
 /** Options of a watch. `timeoutMs` limits the time until the first value. */
 export interface WatchOptions extends CallOptions {
   /**
-   * Index of the last value that the reader has seen, from any replica. Fails with DL_ERR_SHARD_NOT_READY if the
-   * shard's state is older, which only happens after the restore of a backup.
+   * Index of the last value that the reader has seen, from any replica. The watch fails with DL_ERR_SHARD_NOT_READY if
+   * the shard's state is older than this index, which only happens after the restore of a backup.
    */
   readonly after?: Index;
   /**
-   * A wrapper around each query. Readers whose answers wait in this host's memory use it to limit that memory.
+   * A wrapper around each query. If a reader's answers wait in this host's memory, the reader uses the wrapper to limit
+   * that memory.
    * @internal
    */
   readonly lookUp?: MemoryLimitedQuery;
@@ -81,7 +85,10 @@ class Reader {
   seen: Index | undefined;
   /** The time for which the last query blocked the thread. Queries that answer UNCHANGED do no work, and do not count. */
   costMs = 0;
-  /** "same": the last query computed the answer that the reader already had. "skipped": it answered UNCHANGED. */
+  /**
+   * The result of the last query. "same" means that the query computed the answer that the reader already had.
+   * "skipped" means that the query answered UNCHANGED.
+   */
   result: "new" | "same" | "skipped" = "new";
   /** Fingerprint of the last answer. */
   #last: unknown = NOTHING;
@@ -140,11 +147,12 @@ interface Watched {
   readonly queue: ShardQueue;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
-  /**
-   * `applied` is the applied index at the last poll. `stillMs` is the last time at which the replica was known to keep
-   * up with its shard, or at which a linearizable read that checked this ended, whatever its result.
-   */
+  /** The replica's applied index at the last poll. */
   applied: Index;
+  /**
+   * The last time at which the replica was known to keep up with its shard. The end of a check by linearizable read
+   * also sets this time, whatever the result of the check.
+   */
   stillMs: TimeMs;
   isChecking: boolean;
 }
@@ -158,7 +166,7 @@ export class StateWatches {
   /** The number of watches that pause because of the cost of their query. */
   #pacedCount = 0;
   readonly #slicer: TimeSlicer;
-  /** Resolves when all costly queries that wait now have run. */
+  /** Resolves when all currently queued costly queries have run. */
   #costlyTail: Promise<unknown> = Promise.resolve();
   /** Only set while there are watches. */
   #timer: TimerHandle | undefined;
@@ -259,7 +267,10 @@ export class StateWatches {
     return answer;
   }
 
-  /** Returns the answer, or NOTHING if it has not changed; a promise only if the state machine returns one. */
+  /**
+   * Returns the answer, or NOTHING if the answer has not changed. The result is a promise only if the state machine
+   * returns a promise.
+   */
   #ask(replica: Replica, query: unknown, reader: Reader): unknown {
     if (reader.end !== undefined) return NOTHING;
     if (!replica.working) throw replica.whyNotWorking();
@@ -272,8 +283,8 @@ export class StateWatches {
     if (found === UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
     // The query has blocked the host, which could receive no messages meanwhile. So do not count that time as silence
-    // of the leader. If it did count and ended the watch, the client would retry the query on one host after another,
-    // and block each of them.
+    // of the leader. If that time counted and the watch ended, the client would retry the query on one host after
+    // another, and block each of them.
     if (reader.costMs > POLL_MS) for (const watched of this.#watched.values()) watched.contactMs += reader.costMs;
     return answer;
   }
@@ -344,7 +355,9 @@ export class StateWatches {
     }
   }
 
-  /** Ends the watches if the replica cannot answer a linearizable read, and applies nothing meanwhile. */
+  /**
+   * Ends the watches if the replica fails to answer a linearizable read and also applies no entries during that read.
+   */
   async #check(replica: Replica, watched: Watched): Promise<void> {
     const { applied } = replica.rsm;
     const timeoutMs = CHECK_TIMEOUTS * replica.electionTimeoutMs;
@@ -359,10 +372,10 @@ export class StateWatches {
 }
 
 /**
- * Returns how long a replica may apply no entries before it is checked with a linearizable read. Such a read keeps the
- * shard from quiescing (stopping its heartbeats while idle), and every member may make one. So the time is chosen long
- * enough that the shard can still quiesce between all these checks. A shard's only replica with data is never checked,
- * because its readers have no other replica to switch to.
+ * Returns how long a replica may go without applying an entry before it is checked with a linearizable read. Such a
+ * read keeps the shard from quiescing (stopping its heartbeats while idle), and every member may make such a read. So
+ * the time is chosen long enough that the shard can still quiesce between all these checks. If only one replica of a
+ * shard has data, that replica is never checked, because its readers have no other replica to switch to.
  */
 function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
   const copies = raft.membership.voters.size + raft.membership.nonVotings.size;

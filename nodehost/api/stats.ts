@@ -18,13 +18,13 @@ export interface ShardStats {
   /** 0 if no leader is known. */
   readonly leaderId: ReplicaId;
   /**
-   * True if the replica is quiesced: it has no heartbeats and timers until it gets a request or a host of the shard
-   * fails.
+   * True if the replica is quiesced: it has no heartbeats and no timers until it gets a request, or until a host of the
+   * shard fails.
    */
   readonly resting: boolean;
   /**
-   * Target of the leadership transfer in progress, 0 if there is none. Proposals wait during a transfer, except that
-   * those of network clients, of replicated objects and of shard 0 are refused.
+   * Target of the leadership transfer in progress, 0 if there is none. During a transfer, the proposals of network
+   * clients, of replicated objects and of shard 0 are refused. All other proposals wait.
    */
   readonly transferTarget: ReplicaId;
   readonly commitIndex: Index;
@@ -44,16 +44,18 @@ export interface ShardStats {
   /** Size of the entries that are in memory because they are not applied or not durable yet. */
   readonly memoryBytes: number;
   /**
-   * On a leader: true if its memory or that of a voter is full, so that proposals are refused (see `maxInMemLogBytes`).
+   * On a leader: true if the leader's memory or a voter's memory is full, so that proposals are refused (see
+   * `maxInMemLogBytes`).
    */
   readonly memoryLimited: boolean;
-  /** Proposals from this host without a result. This is an upper bound. */
+  /** An upper bound on the number of proposals from this host that have no result yet. */
   readonly openProposals: number;
   readonly openReads: number;
   /** Why the replica has stopped working; empty if it works. */
   readonly fault: string;
   /**
-   * What the replica waits for: permission to take part in its shard, votes, a leader, or log space. Empty if nothing.
+   * What the replica waits for: permission to take part in its shard, votes, a leader, or log space. Empty if the
+   * replica is not waiting.
    */
   readonly waiting: string;
   /** The other members. Empty if this replica is not the leader. */
@@ -67,8 +69,9 @@ export interface PromotionStats {
   readonly replicaId: ReplicaId;
   /** "gaveUp": the time limit has passed, or the shard refused the change. */
   readonly state: "catchingUp" | "appended" | "gaveUp";
-  /** Number of consecutive rounds in which the member kept up, and the required number. */
+  /** Number of consecutive rounds in which the member kept up. */
   readonly goodRounds: number;
+  /** The required number of `goodRounds`. */
   readonly rounds: number;
   readonly lagEntries: number;
   readonly maxLagEntries: number;

@@ -15,8 +15,9 @@ import { writeDurably } from "../datadir/host-dir.js";
 const IDLE_MS_MAX = 24 * 3_600_000;
 
 /**
- * A restore request names the directory of an export. If the export was uploaded to this host, the request has the
- * placeholder that this function returns instead, and the host substitutes its own upload directory.
+ * A restore request names the directory of an export. If the export was uploaded to this host, the request names a
+ * placeholder instead, and the host replaces the placeholder with its own upload directory. This function returns that
+ * placeholder.
  */
 export function uploadPlaceholderPath(shardId: ShardId): string {
   return `/(uploaded)/shard-${shardId}`;
@@ -28,7 +29,7 @@ export interface UploadPiece {
   /** Position in the snapshot. 0 begins the upload again. */
   readonly offset: number;
   readonly data: Uint8Array;
-  /** The text of export.json in the last piece, otherwise "". */
+  /** In the last piece, this is the text of export.json. In all other pieces, it is "". */
   readonly description: string;
 }
 
@@ -49,7 +50,9 @@ export class Uploads {
     return path.join(this.#directory, `shard-${shardId}`);
   }
 
-  /** Rejects with DL_ERR_REJECTED if the piece does not follow the previous one, and with DL_ERR_DISK_FULL. */
+  /**
+   * Rejects with DL_ERR_REJECTED if the piece does not follow the previous one. Can also reject with DL_ERR_DISK_FULL.
+   */
   async write(piece: UploadPiece): Promise<void> {
     const { shardId, offset, data } = piece;
     if (offset > 0 && this.#open.get(shardId)?.sizeBytes !== offset) {

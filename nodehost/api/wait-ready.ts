@@ -36,7 +36,10 @@ export async function waitReady(
   }
 }
 
-/** Tries a read index. Returns true if it completes, and false if a retry may succeed. Throws all other errors. */
+/**
+ * Tries one read-index request. Returns true if the request completes, and false if a retry may succeed. Throws all
+ * other errors.
+ */
 async function serves(calls: Calls, shardId: ShardId, options: CallOptions): Promise<boolean> {
   const outcome = await calls.read(shardId, options).completed;
   if (outcome.code === "completed") return true;

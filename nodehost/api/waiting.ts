@@ -5,7 +5,7 @@ import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
 import { timeoutOf } from "./options.js";
 
-/** Grace period for canceled work to end, before the caller stops waiting for it. */
+/** How long the caller still waits for canceled work to end. */
 const GIVE_UP_MS = 1_000;
 
 /**
@@ -37,7 +37,7 @@ export async function cancellable<T>(
 
 /**
  * Waits for work that cannot be canceled. At a timeout or cancellation the caller stops waiting, and the outcome is
- * `unknown`. No time limit without `timeoutMs`. Disk and state machine errors become OpErrors.
+ * `unknown`. Without `timeoutMs` there is no time limit. Disk and state machine errors become OpErrors.
  */
 export async function awaitWithinTimeout<T>(
   env: Env,

@@ -1,9 +1,9 @@
-/** Warnings about the set-up of a host, which its owner must see even if the host has no log. */
+/** Warnings about the set-up of a host. The host's owner must see them even if the host has no logger. */
 import type { Logger } from "../../shared/env/env.js";
 import { isDefaultLogger } from "../../shared/env/fallback-logger.js";
 
 /**
- * Logs a warning, or emits it as a process warning if the host has no log. A process warning has no fields, so the
+ * Logs a warning, or emits it as a process warning if the host has no logger. A process warning has no fields, so the
  * field `why` is appended to its text.
  */
 export function warn(logger: Logger | undefined, fields: object, text: string): void {

@@ -8,8 +8,8 @@ import { type App, missingMethods } from "../rsm/index.js";
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 const CALLBACKS = ["whileLeader", "onHostStart"];
 /**
- * Returns the app that the module exports as `app`. DL_ERR_APP_INVALID names what is missing. The state machines of the
- * returned app are checked when they are created.
+ * Returns the app that the module exports as `app`. For an invalid app, throws DL_ERR_APP_INVALID with a message that
+ * names what is missing. The state machines of the returned app are checked when they are created.
  */
 export function appFromModule(namespace: unknown, file: string): App {
   const app = fieldOf(namespace, "app");

@@ -1,4 +1,6 @@
-/** The child process that checks the pairs of a kv-disk table in use (nodehost/lmdb/live-check.ts). */
+/**
+ * The child process that checks the pairs of a kv-disk table while the table is in use (nodehost/lmdb/live-check.ts).
+ */
 import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
@@ -10,7 +12,7 @@ import {
   type TableMetadata,
 } from "./pair-codec.js";
 
-/** The name in error messages. The parent process adds the full path. */
+/** The file name that error messages show. The parent process adds the full path. */
 const FILE = "kv-disk";
 
 class PairChecker implements RecordChecker {

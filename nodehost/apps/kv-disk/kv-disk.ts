@@ -1,6 +1,6 @@
 /**
- * The app `kv-disk`: a key-value map in LMDB with the commands, queries and answers of `kv`. Keys above
- * KV_DISK_KEY_BYTES_MAX bytes are answered with TooBig. It is also the example of an on-disk state machine.
+ * The app `kv-disk`: a key-value map in LMDB with the commands, queries and answers of `kv`. Keys longer than
+ * KV_DISK_KEY_BYTES_MAX bytes are answered with TooBig. The app also serves as the example of an on-disk state machine.
  *
  * A snapshot is u32 magic "KVD1", u64 index, then the format of kv-snapshot.ts, written from a read transaction.
  *

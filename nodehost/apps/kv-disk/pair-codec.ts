@@ -9,7 +9,7 @@ import { crc32 } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
 import { extendPairHash, type PairHash, startPairHash } from "../kv/kv-hash.js";
 
-/** Maximum size of a key in `kv-disk`. LMDB limits it; see its option maxKeySize. */
+/** Maximum size of a key in `kv-disk`. LMDB limits the key size; see the LMDB option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
 
 /** The LMDB key of the record that holds the table's log index, count and hash. */
@@ -38,7 +38,7 @@ export interface TableTotals {
 
 /** The content of a table's metadata record. */
 export interface TableMetadata extends TableTotals {
-  /** A snapshot is being restored, so the table is incomplete. */
+  /** True while a snapshot is being restored, which means that the table is incomplete. */
   readonly incomplete: boolean;
 }
 

@@ -1,9 +1,9 @@
 /**
  * The pairs of one kv-disk state machine in LMDB, and newer changes in memory. The changes are in layers, the newest
  * one last. The last layer receives new changes. `flush` freezes that layer, and writes all frozen layers in one
- * transaction, together with their index, count and hash. It drops them when the transaction is durable. So state and
- * index become durable together, and updates do not wait for the disk. A point-in-time view consists of a read
- * transaction and the layers that exist at that time.
+ * transaction, together with their index, count and hash. `flush` drops the frozen layers when the transaction is
+ * durable. So state and index become durable together, and updates do not wait for the disk. A point-in-time view
+ * consists of a read transaction and the layers that exist at that time.
  *
  * Layout, little-endian:
  * - The key 0x00 holds the metadata record: u8 version 2, u8 that is 1 while a snapshot is being restored, f64 index,
@@ -11,8 +11,8 @@
  * - The key 0x01 followed by a pair's key holds that pair: its hash as two u32, which is also its checksum, and then
  *   its value.
  *
- * Invariant: LMDB always contains the state at the index in the metadata record, unless that record says that a
- * snapshot is being restored: then its content is incomplete and must be dropped.
+ * Invariant: LMDB always contains the state as of the index in the metadata record, unless that record says that a
+ * snapshot is being restored. In that case, LMDB's content is incomplete and must be dropped.
  */
 
 import type { Transaction } from "lmdb";
@@ -41,8 +41,8 @@ import {
 import { corrupt, type OpenedKvTable, openTable, type PairDb, readError } from "./table-open.js";
 
 /**
- * A layer, which is a set of changes in memory, is written to LMDB no later than when it reaches one of these two
- * limits, so that one transaction blocks this thread only briefly.
+ * A layer is a set of changes in memory. It is written to LMDB at the latest when it reaches `LAYER_PAIRS_MAX` or
+ * `LAYER_BYTES_MAX`, so that one transaction blocks this thread only briefly.
  */
 const LAYER_PAIRS_MAX = 1024;
 const LAYER_BYTES_MAX = 512 * 1024;
@@ -52,7 +52,7 @@ const PAIR_BYTES = 150;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 
 interface Layer {
-  /** null: the key is deleted. */
+  /** The changed pairs. A value of null means that the key is deleted. */
   readonly pairs: Map<string, Pair | null>;
   bytes: number;
   /** Set when the layer is frozen. */
@@ -170,8 +170,8 @@ export class PairTable implements KvPairs {
     const newer = merged(this.#layers);
     const added = [...newer].flatMap(([key, pair]) => (pair === null || key < first ? [] : [key])).sort();
     let next = 0;
-    // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair
-    // has a key of more than `KV_DISK_KEY_BYTES_MAX`, and one byte more than that is kept.
+    // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair's
+    // key exceeds `KV_DISK_KEY_BYTES_MAX` bytes, and the truncated key keeps one byte more than that limit.
     const start = keyOf(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
     for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
       const key = nameOf(bytes);
@@ -186,8 +186,8 @@ export class PairTable implements KvPairs {
   }
 
   /**
-   * Records that all entries up to `index` are applied, and starts a flush if the changes have grown too large. If it
-   * returns a promise, wait for that before applying more.
+   * Records that all entries up to `index` are applied, and starts a flush if the changes have grown too large. If this
+   * method returns a promise, await the promise before applying more entries.
    */
   applied(index: number): Promise<void> | undefined {
     this.#index = index;
@@ -236,7 +236,7 @@ export class PairTable implements KvPairs {
     this.#hash = new StateHash();
   }
 
-  /** Adds pairs of the new state, each key once. Resolves when they are durable. */
+  /** Adds pairs of the new state. Each key must be added only once. Resolves when the pairs are durable. */
   async replace(pairs: readonly { readonly key: string; readonly value: Buffer }[]): Promise<void> {
     const hashed = pairs.map(({ key, value }) => ({ key, value, hash: extendPairHash(startPairHash(key), value) }));
     await this.#commit(() => {
@@ -364,8 +364,8 @@ export class TableView {
   }
 
   /**
-   * Runs `read`, which iterates over `pairs`, while the LMDB file is prefetched. `read` must await `pass` between its
-   * steps, which tells the prefetcher how far the scan has got.
+   * Prefetches the LMDB file while `read` iterates over `pairs`. Between its steps, `read` must await `pass`. Each call
+   * of `pass` tells the prefetcher how far the scan has got.
    */
   scan(read: (pass: () => Promise<void> | undefined) => Promise<void>): Promise<void> {
     return withReadAhead(this.#table.file, (pass) => read(() => pass(this.#scanned)));

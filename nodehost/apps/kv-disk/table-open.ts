@@ -26,7 +26,7 @@ const SUM_BYTES = 1024 * 1024;
 /** A file up to this size can be read completely without delaying the start noticeably. */
 const SMALL_BYTES = 16 * 1024 * 1024;
 
-/** MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
+/** The LMDB error codes MDB_PAGE_NOTFOUND and MDB_CORRUPTED. */
 const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 
 /** The LMDB database of a `kv-disk` table. */

@@ -37,7 +37,7 @@ export interface KvShards {
   read(shardId: ShardId, query: BytesInput, options?: CallOptions): Promise<Uint8Array | undefined>;
 }
 
-/** Proposes within a client session. `ShardClient.withSession` resolves to one. */
+/** Proposes commands within a client session. `ShardClient.withSession` resolves to such a writer. */
 export interface KvWriter {
   /** Resolves when the command is applied. A retry does not apply it again. */
   propose(command: BytesInput, options?: CallOptions): Promise<Answer>;
@@ -122,7 +122,8 @@ export class KvClient {
   }
 
   /**
-   * Sets the value only if the current one is `expected` (undefined: the key must not exist). Returns false otherwise.
+   * Sets the value only if the current value is `expected`. If `expected` is undefined, the key must not exist. Returns
+   * false if the comparison fails.
    */
   async compareAndSet(
     key: BytesInput,
@@ -135,15 +136,15 @@ export class KvClient {
     return (await this.#write(command as KvCommand, options)).value === KvStatus.Ok;
   }
 
-  /** Number of keys. With a prefix it takes time proportional to the number of matching keys. */
+  /** Returns the number of keys. With a prefix, counting takes time proportional to the number of matching keys. */
   async count(prefix: BytesInput = "", options?: CallOptions): Promise<number> {
     const answer = await this.#read({ op: "count", prefix: inputBytes(prefix, "prefix") }, options);
     return decodeKvNumber(decodeKvAnswer(answer).bytes);
   }
 
   /**
-   * Returns one page of pairs in byte order of their keys, as of one moment. `next` is the `first` of the next page,
-   * undefined after the last one.
+   * Returns one page of pairs in byte order of their keys, as of one moment. To get the next page, pass the returned
+   * `next` as the option `first`. On the last page, `next` is undefined.
    */
   async list(
     options?: KvListOptions,
@@ -161,7 +162,8 @@ export class KvClient {
   }
 
   /**
-   * Iterates over all pairs in byte order of their keys, page by page. A pair that changes meanwhile may be old or new.
+   * Iterates over all pairs in byte order of their keys, page by page. If a pair changes during the iteration, you may
+   * get its old or its new version.
    */
   async *entries(options?: KvListOptions): AsyncGenerator<KvEntry> {
     let page = await this.list(options);

@@ -10,8 +10,8 @@
  *   page     u8 1 if there are more keys, u8 1 if it has values, then per pair: u16 key length, key, and with values
  *            u32 value length, value
  *
- * The decoders of commands and queries never throw: they return undefined for invalid bytes, which the state machine
- * answers with a result.
+ * The decoders of commands and queries never throw: they return undefined for invalid bytes. The state machine answers
+ * such bytes with a result.
  */
 import { ByteReader, ByteWriter, putU64 } from "../../../shared/codec/bytes.js";
 
@@ -23,8 +23,9 @@ export const KV_KEY_BYTES_MAX = 0xffff;
  */
 export const KV_VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
-/** Limits of a page of keys. A single pair that is larger than the byte limit is returned alone in its page. */
+/** Maximum number of keys in a page. */
 export const KV_PAGE_KEYS_MAX = 10_000;
+/** Size limit of a page. A single pair that is larger than this limit is returned alone in its page. */
 export const KV_PAGE_BYTES_MAX = 1024 * 1024;
 
 /** The status of a key-value command, which every command returns in `Result.value`. */
@@ -38,7 +39,7 @@ export type KvCommand =
   | {
       readonly op: "compareAndSet";
       readonly key: Uint8Array;
-      /** undefined: the key must not exist. */
+      /** If this is undefined, the key must not exist. */
       readonly expected: Uint8Array | undefined;
       readonly value: Uint8Array;
     };
@@ -187,7 +188,7 @@ export function decodeKvAnswer(bytes: Uint8Array): KvAnswer {
   return { found: r.bool(), bytes: r.bytes(r.remaining) };
 }
 
-/** Decodes the answer to a count, or the data of an append (the new length). */
+/** Decodes the answer to a `count` query, or the result data of an `append` command (the value's new length). */
 export function decodeKvNumber(bytes: Uint8Array): number {
   const r = new ByteReader(bytes);
   const value = r.u64();

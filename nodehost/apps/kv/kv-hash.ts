@@ -3,8 +3,8 @@
  * that it touches.
  *
  * Each pair has two 32-bit running hashes (the "lanes"), which are fed byte by byte, so an append to a value feeds only
- * the new bytes. The hash is the sum of the mixed lanes of all pairs. Not cryptographic: it detects replicas that
- * differ, not forgery.
+ * the new bytes. The state's hash is the sum of the mixed lanes of all pairs. The hash is not cryptographic: it detects
+ * replicas that differ, but does not detect forgery.
  */
 import { hex32, mix32 } from "../../../shared/codec/mix.js";
 

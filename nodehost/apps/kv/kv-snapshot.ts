@@ -1,7 +1,7 @@
 /**
  * The snapshot format of kv, version 1: u32 magic "KVS1", u64 pairs, text hash; then each pair: u16 key length, u32
- * value length, key, value, in any order. It is written in small batches, and the sink is awaited after each. Reading
- * accepts chunks of any size, and verifies count and hash at the end.
+ * value length, key, value, in any order. A snapshot is written in small batches, and the sink is awaited after each
+ * batch. Reading accepts chunks of any size, and verifies count and hash at the end.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
@@ -11,7 +11,8 @@ import type { KvStore } from "./kv-store.js";
 const MAGIC = 0x3153564b;
 const PAIR_HEADER_BYTES = 6;
 /**
- * Maximum number of pairs that are visited between two awaits while a snapshot is saved. That takes well below 10 ms.
+ * Maximum number of pairs that are visited between two awaits while a snapshot is saved. Visiting this many pairs takes
+ * well below 10 ms.
  */
 export const KV_SLICE_STEPS = 1024;
 /** The size of the batches in which a snapshot is written and decoded. */
@@ -27,7 +28,7 @@ export interface KvSaveOptions {
   readonly signal: AbortSignal;
   /** Yields to the event loop. If undefined, the only pauses are those of awaiting the sink. */
   readonly giveWay: (() => Promise<void>) | undefined;
-  /** Returns false if a newer view of the store has replaced the view being saved, which aborts the save. */
+  /** Returns false if a newer view of the store has replaced the view that is being saved. The save is then aborted. */
   readonly isOpen: () => boolean;
 }
 
@@ -150,12 +151,11 @@ export interface KvSnapshotHead {
  */
 export class KvSnapshotDecoder {
   readonly #onPair: (key: string, value: Buffer) => void;
-  /**
-   * `#pieces` has the input that is not decoded yet, and `#have` is its total length. `#need` is the minimum number of
-   * bytes that the next item needs.
-   */
+  /** The input that is not decoded yet. */
   #pieces: Buffer[] = [];
+  /** The total length of `#pieces`, in bytes. */
   #have = 0;
+  /** The minimum number of bytes that the next item needs. */
   #need = 14;
   #header: KvSnapshotHead | undefined;
 
@@ -190,7 +190,7 @@ export class KvSnapshotDecoder {
     if (last !== undefined) this.#pieces.push(Buffer.from(last));
   }
 
-  /** Returns the length of the item decoded at `at`; 0 if it is incomplete, and then `#need` is set. */
+  /** Decodes the item at offset `at`, and returns its length. If the item is incomplete, sets `#need` and returns 0. */
   #item(bytes: Buffer, at: number): number {
     const have = bytes.length - at;
     if (this.#header === undefined) return this.#readHeader(bytes, have);

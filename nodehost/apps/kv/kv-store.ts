@@ -1,10 +1,10 @@
 /**
- * The pairs of one kv state machine with their hash, and a view for snapshots that stays constant while the pairs
- * change. Keys and values are strings with one byte per character, which need several times less memory than small byte
- * arrays.
+ * The pairs of one kv state machine with their hash, and a view for snapshots. The view stays constant while the pairs
+ * change. Keys and values are strings with one byte per character. Such strings need several times less memory than
+ * small byte arrays.
  *
- * Opening a view copies nothing. While it is open, the first change of a pair that the view has not returned yet saves
- * the old pair for the view. The view returns the unchanged pairs, then the old ones.
+ * Opening a view copies nothing. A pair may change before the open view has returned it. At the first such change, the
+ * old pair is saved for the view. The view returns the unchanged pairs, then the saved old pairs.
  *
  * Invariant: a view returns exactly the pairs that existed when it was opened, each once.
  */
@@ -124,8 +124,8 @@ export class KvView {
   readonly #number: number;
   readonly #live: ReadonlyMap<string, KvPair>;
   /**
-   * The pairs that changed before the view returned them, as they were when the view was opened; undefined for keys
-   * added since then.
+   * The pairs that changed before the view returned them. Each pair is kept as it was when the view was opened. A key
+   * that was added since then maps to undefined.
    */
   readonly #kept = new Map<string, KvPair | undefined>();
   #keptPairs = 0;
@@ -143,8 +143,8 @@ export class KvView {
   }
 
   /**
-   * Saves the old pair if the view still needs it. Call it before a pair is replaced, added (`old` is undefined) or
-   * deleted.
+   * Saves the old pair if the view still needs it. Call this method before a pair is replaced, added (`old` is
+   * undefined) or deleted.
    */
   keep(key: string, old: KvPair | undefined): void {
     if (old?.seenBy === this.#number || this.#kept.has(key)) return;

@@ -17,8 +17,8 @@ import { KvStore, KvView } from "./kv-store.js";
 /** Options of the state machines of `kv` and `kv-disk`. */
 export interface KvOptions {
   /**
-   * A function that yields to the event loop, and is awaited periodically while a snapshot is saved or restored. Not
-   * needed on a NodeHost, which paces snapshots.
+   * A function that yields to the event loop, and is awaited periodically while a snapshot is saved or restored. It is
+   * not needed on a NodeHost, because the host paces snapshots.
    */
   readonly giveWay?: () => Promise<void>;
 }
