@@ -52,8 +52,8 @@ export interface ObjectCallsOptions {
   /** Receives the errors of commands, queries, tasks and effects, and the errors that effects leave unhandled. */
   readonly onError?: ErrorHandler | undefined;
   /**
-   * If a command or query runs longer, the process exits, and its last line on stderr names the command. Milliseconds,
-   * 0 turns this off. Default 10,000, and 0 if the process was started with a debugger.
+   * Time limit of a command or query, in milliseconds. If one runs longer, the process exits, and its last line on
+   * stderr names the command. 0 turns the limit off. Default 10,000, and 0 if the process was started with a debugger.
    */
   readonly commandLimitMs?: number;
   /** Reports the keys of the busiest objects to the masters, whose dashboard shows them without a login. Default false. */
@@ -65,9 +65,12 @@ export interface ObjectCallsOptions {
    * number. Default 256.
    */
   readonly effectsEachMax?: number | undefined;
-  /** Time in milliseconds for which `close` of the host lets running effects finish. Default 10,000. */
+  /** How long the host's `close` waits for running effects to finish, in milliseconds. Default 10,000. */
   readonly effectsFinishMs?: number | undefined;
-  /** Routes the messages of `send`. Default: by the keyspaces of the masters; without masters, within each shard. */
+  /**
+   * Routes the messages of `send`. By default they are routed by the masters' keyspaces. Without masters, each message
+   * stays within its shard.
+   */
   readonly peers?: ObjectPeers;
 }
 
@@ -275,8 +278,8 @@ class HostObjects implements ObjectCalls {
   }
 
   /**
-   * Attaches the runtime to each replica as soon as it learns of a leader, because alarms and messages must run even if
-   * no call arrives.
+   * Attaches the runtime to each replica as soon as the replica learns of a leader, because alarms and messages must
+   * run even if no call arrives.
    */
   async #followLeaders(): Promise<void> {
     for await (const { shardId } of this.#host.leaderUpdates()) {
@@ -308,15 +311,15 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    // Treat every call like that of a remote client: it fails instead of waiting for a stalled replica or a leader
+    // Treat every call as if a remote client had sent it: it fails instead of waiting for a stalled replica or a leader
     // transfer. Every caller of an object, including this host's gateway, can fail over to another replica.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
     const session = host.getNoOPSession(shardId);
-    // If the shard's LMDB file was rewritten at startup to free space, shrink the Raft log too, because it still holds
-    // the deleted data.
+    // If the shard's LMDB file was rewritten at startup to free space, shrink the Raft log too, because the log still
+    // holds the deleted data.
     if ("rewrite" in machine && machine.rewrite !== undefined) host.capacity.shrinker.request();
     return {
       env: this.#env,

@@ -1,7 +1,7 @@
 /**
  * The calls that effects make with `object(Type, key)`. Like messages they come from the application itself, so they
- * have no caller, skip `authorize`, and may run internal commands. Each is wrapped in a shard operation, which only
- * hosts and administrators may send, and has an id like any command, so it is applied once.
+ * have no caller, skip `authorize`, and may run internal commands. Each call is wrapped in a shard operation, which
+ * only hosts and administrators may send. Like any command, the call has an id, so it is applied once.
  *
  * Invariant: a call to the effect's own object never reaches an object that was removed and created again. Such an
  * object has a new id, its `incarnation` (state/stored-object.ts), and the call names the incarnation that started the
@@ -28,8 +28,8 @@ import type { EffectTask } from "../state/task-store.js";
 const KEYSPACE_POLL_MS = 50;
 const HOLD_POLL_MS = 20;
 /**
- * The errors of the local replica after which the call is retried through the client, because another replica may
- * answer.
+ * If the local replica fails with one of these errors, the call is retried through the client, because another replica
+ * may answer.
  */
 const ELSEWHERE: readonly string[] = [
   "DL_ERR_NOT_LEADER",
@@ -145,8 +145,8 @@ export class EffectObjectCalls {
       return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
       if (!isOpError(error) || !ELSEWHERE.includes(error.code) || env.now() >= endMs) throw error;
-      // If both tries fail and the first may have been applied, throw the first error, because the second error could
-      // claim that the call had no effect.
+      // If both tries fail and the local try may have been applied, throw the local error, because the retry's error
+      // could claim that the call had no effect.
       return await peers.call(call, { timeoutMs: leftMs(), signal }).catch((second: unknown) => {
         throw error.outcome === "unknown" ? error : second;
       });

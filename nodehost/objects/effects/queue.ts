@@ -1,7 +1,7 @@
 /**
- * The effects that wait for an attempt, on the replica that runs commands. Due effects are served round-robin: first
- * across effect names, then across the objects that have effects of that name. The effects of one object keep their
- * order.
+ * The queue of effects that wait for an attempt. It lives on the replica that runs commands. Due effects are served
+ * round-robin: first across effect names, then across the objects that have effects of that name. The effects of one
+ * object keep their order.
  *
  * The queue may hold tasks that have changed or are gone. `EffectStarter.begin` skips those.
  */
@@ -16,7 +16,7 @@ interface TaskQueue {
   next: EffectTask[];
 }
 
-/** Decides which effects of the queue may start, for example because a slot is free, and starts them. */
+/** Decides whether a queued effect may start, for example by checking for a free slot, and starts the effect. */
 export interface EffectStarter {
   hasCapacity(effect: string): boolean;
   objectHasCapacity(effect: string, incarnation: number): boolean;
@@ -37,7 +37,7 @@ export class EffectQueue {
     return this.#later.size + this.#dueCount;
   }
 
-  /** True if effects are due, and wait until they may start, for example for a free concurrency slot. */
+  /** True if due effects are still waiting to start, for example because no concurrency slot is free. */
   get isWaiting(): boolean {
     return this.#dueCount > 0;
   }

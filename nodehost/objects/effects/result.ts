@@ -2,9 +2,9 @@
  * Encodes an effect's result or refusal. The work has already happened, so an awkward result must not lose it: a class
  * instance is stored as its `toJSON`, or else as its enumerable data properties.
  *
- * Invariants: a value that a state can hold is stored unchanged. A value that cannot be data, such as a stream, fails
- * with its path, and never becomes an empty object. The API client and the request behind an instance are not stored,
- * because they hold credentials.
+ * Invariants: a value that a state can hold is stored unchanged. A value that cannot be data, such as a stream, causes
+ * an error that names its path, and never becomes an empty object. If an instance refers to an API client or a request,
+ * those are not stored, because they hold credentials.
  */
 import { types } from "node:util";
 import type { OpError } from "../../../shared/errors.js";
@@ -40,8 +40,8 @@ export function encodeResult(value: unknown, what: string, level: number): Uint8
 }
 
 /**
- * Returns the answer for a `Refusal` that an effect has thrown, or has tried to construct with an invalid code. Returns
- * undefined for any other error.
+ * Returns the answer for an effect that has thrown a `Refusal`, or has tried to construct a `Refusal` with an invalid
+ * code. Returns undefined for any other error.
  *
  * A refusal must not be retried. So if its data cannot be stored, it still counts as a refusal, and the data is
  * replaced by `{ notStored: reason }`.
@@ -82,8 +82,8 @@ class DataCopier {
   readonly #path: unknown[] = [];
   readonly #owners: object[] = [];
   /**
-   * The number of values copied so far. Each takes at least one byte, so the copy stops when this count exceeds the
-   * byte limit. That bounds the work for a value that references the same parts many times.
+   * The number of values copied so far. Each value takes at least one byte, so the copy stops when this count exceeds
+   * the byte limit. That bounds the work for a value that references the same parts many times.
    */
   #parts = 0;
 
@@ -200,8 +200,8 @@ function liveKindOf(value: object): string | undefined {
   // A page of an API listing is async-iterable too, but already contains its items.
   if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
   const tag = Reflect.get(value, Symbol.toStringTag);
-  // A `Request` is rejected for a second reason too: it holds credentials. A `Response` whose body was read is allowed,
-  // because every page of results from OpenAI's SDK contains such a response.
+  // A `Request` counts as a stream, and also holds credentials. A `Response` whose body was read is allowed, because
+  // every page of results from OpenAI's SDK contains such a response.
   const isUnread = tag === "Response" && Reflect.get(value, "body") !== null && Reflect.get(value, "bodyUsed") !== true;
   return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
 }
@@ -222,8 +222,8 @@ function isClient(key: string, value: unknown): boolean {
 }
 
 /**
- * True if the value looks like the original HTTP request, including its headers. A page of results from OpenAI's SDK
- * keeps such a request, and so does an error of axios.
+ * True if the value looks like the original HTTP request, including its headers. Both axios errors and result pages
+ * from OpenAI's SDK keep such a request.
  */
 function isRequest(key: string, value: unknown): boolean {
   return (

@@ -1,15 +1,16 @@
 /**
- * Runs the effects of one shard. The replica that runs commands (the runner) claims attempts in the log, begins them
- * when the claim is applied, and reports how they ended. One entry is in flight at a time, with all claims and reports
- * since the previous one.
+ * Runs the effects of one shard. The replica that runs commands (the runner) claims each attempt in the log, begins it
+ * when the claim is applied, and reports how it ended. One log entry is in flight at a time. It carries all claims and
+ * reports since the previous entry.
  *
  * When another replica becomes the runner, running attempts continue where they are. Their replica repeats its claims
- * as a heartbeat, and still reports. The new runner gives up an attempt whose heartbeat has been missing for a lease
- * (effect-host.ts), and a replica that cannot repeat its claims for that long aborts them. Safety depends on neither
- * clock: two attempts of an effect may run concurrently, and apply-tasks.ts accepts only one result.
+ * as a heartbeat, and still reports. If an attempt's heartbeat is missing for the length of a lease (effect-host.ts),
+ * the new runner gives up the attempt. A replica that cannot repeat its claims for that long aborts its attempts.
+ * Safety depends on neither replica's clock: two attempts of an effect may run concurrently, and apply-tasks.ts accepts
+ * only one result.
  *
  * A replica that is shut down gracefully requeues its attempts. A replica that was removed from the shard cannot write
- * to its log any more, so the runner requeues them instead.
+ * to its log any more, so the runner requeues that replica's attempts instead.
  *
  * During a split, attempts continue, and their reports wait. A retired shard forwards claims and reports to its
  * children.
@@ -82,8 +83,8 @@ export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "ins
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
   /**
-   * Returns the due effects that run before all others. They belong to expired objects for which calls are waiting, and
-   * such an object is removed only after these effects (tasks/expirer.ts).
+   * Returns the due effects that run before all others. They belong to expired objects for which calls are waiting.
+   * Such an object is removed only after these effects have run (tasks/expirer.ts).
    */
   called(): Iterable<EffectTask>;
 }
@@ -110,26 +111,22 @@ export class EffectRunner {
    * of how it ended is applied.
    */
   readonly #attempts = new Map<number, Attempt>();
-  /**
-   * The attempts that occupy a concurrency slot. `#slots` counts them for each object (identified by its incarnation)
-   * and effect name.
-   */
+  /** The attempts that occupy a concurrency slot. */
   readonly #holding = new Set<Attempt>();
+  /** The number of attempts in `#holding` for each object (identified by its incarnation) and effect name. */
   readonly #slots = new Map<string, number>();
   #unclaimed: Attempt[] = [];
   readonly #reports: Report[] = [];
-  /**
-   * These two fields are used only on the runner. `#queue` has the waiting effects. `#heardMs` has the time of the last
-   * heartbeat of each attempt that runs on another replica.
-   */
+  /** The waiting effects. Used only on the runner. */
   #queue: EffectQueue | undefined;
+  /** The time of the last heartbeat of each attempt that runs on another replica. Used only on the runner. */
   readonly #heardMs = new Map<number, number>();
   /**
    * The time at which this replica last renewed its lease. Until that lease ends, no other replica treats this
    * replica's attempts as lost.
    */
   #renewedMs = Number.NEGATIVE_INFINITY;
-  /** The `concurrency` of the effects that have one, by type and name. */
+  /** The `concurrency` limit of each effect that defines a limit, by object type and effect name. */
   readonly #concurrency = new Map<string, number>();
   #marked: TimerHandle | undefined;
   /** Resolves the promise of `requeueEffects`. Set only while that promise is pending. */
@@ -211,9 +208,9 @@ export class EffectRunner {
   }
 
   /**
-   * Must be called when a split has frozen, thawed or retired the shard, or when it was resumed after a restore. While
-   * a shard is frozen or paused, no replica can renew its claims on effects. So all leases start again here, instead of
-   * counting as expired.
+   * Must be called when a split has frozen, thawed or retired the shard, or when the shard was resumed after a restore.
+   * While a shard is frozen or paused, no replica can renew its claims on effects. So all leases start again here,
+   * instead of counting as expired.
    */
   onShardState(): void {
     this.#resign();
@@ -222,8 +219,8 @@ export class EffectRunner {
   }
 
   /**
-   * Call it before a planned stop. Aborts the attempts that run, and begins no more. Resolves when the shard knows how
-   * all of them have ended, or after `timeoutMs` at the latest. Undefined if there is nothing to wait for.
+   * Aborts the running attempts, and begins no new ones. Call it before a planned stop. Resolves when the shard knows
+   * how all attempts have ended, or after `timeoutMs` at the latest. Returns undefined if there is nothing to wait for.
    */
   requeueEffects(timeoutMs: number): Promise<void> | undefined {
     this.#isStopping = true;
@@ -250,9 +247,10 @@ export class EffectRunner {
   }
 
   /**
-   * Saves the requeues (reports that a planned stop has interrupted an attempt) that could not be committed, so that
-   * the next start sends them. An unreported result is too large to save, so its attempt is requeued too. An unreported
-   * failure is not saved, because it counts as a failed attempt whether or not it is reported.
+   * Saves the requeues that could not be committed, so that the next start sends them. A requeue is a report that says
+   * that a planned stop has interrupted an attempt. An unreported result is too large to save, so its attempt is
+   * requeued too. An unreported failure is not saved, because it counts as a failed attempt whether or not it is
+   * reported.
    */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
@@ -267,8 +265,8 @@ export class EffectRunner {
   }
 
   /**
-   * Reports the attempts that an earlier shutdown has interrupted, but could not requeue through the log. This must
-   * happen first, or this replica would count them as failed.
+   * Reports the attempts that an earlier shutdown has interrupted, but could not requeue through the log. These reports
+   * must be sent first, or this replica would count the attempts as failed.
    */
   async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
     const { shardId, machine } = this.#replica;
@@ -346,8 +344,8 @@ export class EffectRunner {
 
   /**
    * Runs instead of `#step` while the shard is paused, or frozen for a split. An attempt to run an effect must first be
-   * claimed in the log, and a claim that was not applied before the freeze is refused. So only the attempts whose claim
-   * is already in the state machine begin.
+   * claimed in the log, and a claim that was not applied before the freeze is refused. So an attempt begins only if its
+   * claim is already in the state machine.
    */
   #stepWaiting(): void {
     this.#resign();
@@ -427,11 +425,11 @@ export class EffectRunner {
     for (const [id, heardMs] of this.#heardMs) {
       const task = this.#stored(id);
       // Skip this replica's own attempts while it stops. The claim of such an attempt may be applied before the report
-      // that requeues it, so it can appear here although it is already dealt with.
+      // that requeues it, so the attempt can appear here although it is already dealt with.
       if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
-      // If the replica that runs this attempt is removed, it was moved on purpose, so the attempt is requeued instead
-      // of failed. The removal cannot be due to a dead host: the masters remove a dead host's replica only long after
-      // its lease has ended, when its attempts have already failed.
+      // If this attempt's replica is removed, the replica was moved on purpose, so the attempt is requeued instead of
+      // failed. The removal cannot be due to a dead host: the masters remove a dead host's replica only long after its
+      // lease has ended, when its attempts have already failed.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
       if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? INHERITED_EXTRA_MS : 0)))
@@ -447,8 +445,8 @@ export class EffectRunner {
   #stop(attempt: Attempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
-    // Below the feature level that has "requeues", `#stopped` can only report a failure. Do not report that for an
-    // attempt that has not begun: its claim may not be in the log, so another replica may have got this attempt.
+    // Below the feature level that has "requeues", `#stopped` can only report a failure. Report none for an attempt
+    // that has not begun: its claim may not be in the log, so another replica may have got this attempt.
     if (hasBegun || shardSupports(level, "requeues"))
       this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
     if (!hasBegun) this.#drop(attempt, STOPS);
@@ -459,8 +457,8 @@ export class EffectRunner {
   }
 
   /**
-   * Requeues an attempt after a planned stop. With `attempts: 1`, a begun attempt fails instead, because the
-   * application relies on `run` never beginning twice.
+   * Requeues an attempt after a planned stop. If the effect has `attempts: 1` and the attempt has begun, the attempt
+   * fails instead, because the application relies on `run` never beginning twice.
    */
   #stopped(task: EffectTask, { attempt, runner, hasBegun }: StoppedAttempt): void {
     const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
@@ -641,8 +639,8 @@ export class EffectRunner {
     const failed = { task, attempt, answer };
     const givenUp = hasReturned || isWanted ? undefined : giveUpEffect(this.#replica, failures, failed, completion);
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
-    // Report the attempt as failed if its outcome is unknown, or if it was refused and has no `failed` handler. A
-    // refusal that `failed` handles is an answer, not an error.
+    // Report the attempt as failed if its outcome is unknown, or if it was refused and the effect has no `failed`
+    // handler. A refusal that `failed` handles is an answer, not an error.
     if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted))
       reportFailedAttempt(failures, failed, true);
     if (completion.kind === CompletionKind.Unknown)
@@ -677,9 +675,9 @@ export class EffectRunner {
   }
 
   /**
-   * Names the effect in the crash marker (a file that tells the next process which task was running), until the end of
-   * this event loop iteration. The marker is then cleared: if the process is killed while the effect merely waits, the
-   * effect must not be suspected of the crash.
+   * Names the effect in the crash marker, a file that tells the next process which task was running. The marker is
+   * cleared at the end of this event loop iteration: if the process is killed while the effect merely waits, the effect
+   * must not be suspected of the crash.
    */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);

@@ -1,6 +1,6 @@
 /**
- * Detects that the event loop has stalled while attempts of one shard's effects were running, reports the effect that
- * blocked it, and extends the lease, which is how long the host of an attempt may be silent (effect-host.ts).
+ * Detects stalls of the event loop while one shard's effects are running. It reports the effect that blocked the loop,
+ * and extends the lease. The lease is how long the host of an attempt may be silent (effect-host.ts).
  *
  * An effect is known to block if the synchronous call of its `run` takes long, or if the watchdog interrupts it. If no
  * effect is known to block, the process may only have been paused. The lease is then extended only if the stall hits an
@@ -29,7 +29,7 @@ export class StallWatch {
   unannounced: Stall | undefined;
   /**
    * The end of a grace period after a stall. While it was stalled, this host neither sent nor received the heartbeats
-   * of effect attempts, so silence proves nothing. It therefore treats no lease as expired before this time.
+   * of effect attempts, so silence proves nothing. The host therefore treats no lease as expired before this time.
    */
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
@@ -86,7 +86,7 @@ export class StallWatch {
   }
 
   /**
-   * Extends the lease of running attempts for a stall that a replica has announced in the log. The entry may be an old
+   * Extends the lease of running attempts after a replica has announced a stall in the log. The log entry may be an old
    * one that is replayed, so the extension lasts only until the entry's `untilMs`.
    */
   onAnnounced({ ms, untilMs }: Stall): void {
@@ -103,8 +103,8 @@ export class StallWatch {
     if (!hasSuspect && !isRepeated) return;
     for (const attempt of hasSuspect ? [] : new Map(attempts.map((one) => [one.what, one])).values())
       this.#name(attempt, `the event loop stood still for ${ms} ms while ${attempt.what} ran: if it blocks, ${REMEDY}`);
-    // Extend the lease for long enough to cover the next attempt. It begins within the longest backoff, and may block
-    // at any time before its timeout.
+    // Extend the lease for long enough to cover the next attempt. That attempt begins within the longest backoff, and
+    // may block at any time before its timeout.
     const spans = attempts.map(({ effect }) => backoffOf(effect).maxMs + (effect.timeoutMs ?? LIMITS.objectEffectMs));
     const untilMs = shardTime(this.#replica) + spans.reduce((a, b) => Math.max(a, b), 0);
     const earlier = this.unannounced ?? { ms, untilMs };

@@ -1,4 +1,4 @@
-/** `find` and `follow` over HTTP. Their options are the one argument of the request. */
+/** `find` and `follow` over HTTP. The request has a single argument, which holds the options. */
 
 import {
   createFollowTransport,
@@ -33,7 +33,7 @@ const REMOVED = "removed";
 
 /** One server-sent event of an HTTP event stream. */
 export interface ServerEvent {
-  /** Default: an event of the type "message". */
+  /** The event's type. Default: "message". */
   readonly name?: string;
   /** The id of the event. */
   readonly index: number | string;
@@ -109,8 +109,8 @@ export async function* followEvents(
   const followed = { type: call.type, key: call.key, collection: call.name };
   const transport = createFollowTransport(route, async () => reader.shardId());
   if (position.last !== undefined) {
-    // Send the starting position first. A reader that lost its connection before the first row would otherwise count
-    // `last` from a later end of the collection, and miss rows.
+    // Send the starting position first. Without it, a reader that reconnects before the first row would count `last`
+    // from a later end of the collection, and miss rows.
     await fetchFollowPage(transport, followed, position, signal);
     yield { index: cursorOf(position.born, position.after) };
   }

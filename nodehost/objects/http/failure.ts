@@ -26,7 +26,10 @@ export interface Failure {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
   readonly json: string;
-  /** The cause is in the deployment, not in the request or the application, so the same request may succeed later. */
+  /**
+   * True if the cause is in the deployment, not in the request or the application, so the same request may succeed
+   * later.
+   */
   readonly isTransient: boolean;
 }
 

@@ -2,8 +2,8 @@
  * Objects over HTTP with JSON, and watches as server-sent events. Any host answers for all keyspaces: it checks the
  * caller as its gRPC API does, and calls the object's host in the caller's name.
  *
- * Invariant: a caller gains no permissions. The calls present this host's certificate, so each one names its caller,
- * and none is an operation that bypasses `authorize`.
+ * Invariant: a caller gains no permissions. The gateway makes its calls with this host's certificate. So each call
+ * names its caller, and no call is an operation that bypasses `authorize`.
  */
 
 import { once } from "node:events";
@@ -41,15 +41,18 @@ export interface ServeObjectsOptions {
   readonly timeoutMs?: number;
   /** Further host names that are accepted in the `Host` header of a request, such as the public name of a proxy. */
   readonly hosts?: readonly string[] | undefined;
-  /** Origins whose pages may call, such as `https://shop.example`. Their names count as `hosts`, too. */
+  /**
+   * Origins whose web pages may call objects, such as `https://shop.example`. Their host names are accepted as if they
+   * were listed in `hosts`.
+   */
   readonly origins?: readonly string[] | undefined;
 }
 
 /** Interval of keepalives on an event stream, because proxies close idle connections. */
 const KEEPALIVE_MS = 15_000;
 /**
- * Idle connections stay open longer than a proxy keeps them, which is up to ten minutes. Otherwise the proxy may send a
- * request just as its connection closes, and answer it with 502.
+ * How long an idle connection stays open. A proxy keeps idle connections for up to ten minutes, and this time must be
+ * longer. Otherwise the proxy may send a request just as its connection closes, and answer it with 502.
  */
 const IDLE_MS = 620_000;
 /** A request that has not arrived completely in this time gets 408. */
@@ -57,8 +60,8 @@ const REQUEST_MS = 60_000;
 const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /**
- * Answers up to this size that a client has not read yet do not count against `WAITING_MAX.bytes`.
- * `WAITING_MAX.connections` already bounds their memory.
+ * Unread answers up to this size do not count against `WAITING_MAX.bytes`. `WAITING_MAX.connections` already bounds
+ * their memory.
  */
 const SMALL_BYTES = 4_096;
 const HEADERS = Object.entries({
@@ -155,8 +158,7 @@ class Gateway {
       if (socket.destroyed || response.writableEnded) return;
       if (!isOpError(error) && !isRefusal(error))
         this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
-      // Read and discard the rest of the body, because many clients read no answer before they have sent the whole
-      // body.
+      // Read and discard the rest of the body, because many clients read the answer only after sending the whole body.
       request.resume();
       const failure = failureOf(error);
       if (response.headersSent || (watch !== undefined && failure.isTransient)) sendFailure(response, failure.json);
@@ -211,7 +213,7 @@ class Gateway {
     }
   }
 
-  /** Sends the call to its shard. A command needs a call id. Only a POST gets one, so a GET cannot run a command. */
+  /** Sends the call to its shard. A command needs a call id. Only a POST gets an id, so a GET cannot run a command. */
   #call(route: Route, call: ObjectCall, request: IncomingMessage, signal?: AbortSignal): Promise<ObjectAnswer> {
     if (request.method !== "POST") return route.call(call, signal);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
@@ -270,8 +272,8 @@ class Gateway {
     if (socket.destroyed) return;
     const { signal } = watch;
     const leave = (): void => watch.abort();
-    // A pipelined response that waits behind another one gets no event when the connection closes, so listen on the
-    // socket.
+    // Listen on the socket, because a pipelined response that waits behind another response gets no event when the
+    // connection closes.
     socket.once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
@@ -341,7 +343,8 @@ async function sendEvent(
 }
 
 /**
- * Adds a warning header. It is percent-encoded, because the name of an index may have characters that a header cannot.
+ * Adds a warning header. The text is percent-encoded, because an index name may contain characters that are not allowed
+ * in a header.
  */
 function addWarning(response: ServerResponse, text: string): void {
   response.appendHeader("drumline-warning", text.toWellFormed().replace(/[^ -~]+/g, encodeURIComponent));

@@ -3,8 +3,8 @@
  * caller waits.
  *
  * If a shard keeps answering after most callers have left, the time that those callers waited becomes the timeout of
- * its calls. The ordinary load shedding then rejects the excess early. Only answered calls count, so an outage does not
- * change the timeout.
+ * the shard's calls. The ordinary load shedding then rejects the excess early. Only answered calls count, so an outage
+ * does not change the timeout.
  *
  * Invariant: a caller may send a command and close the connection on purpose. So a disconnect cancels a call only while
  * its shard rejects calls for overload, and only if the caller had waited for the answer.
@@ -31,8 +31,8 @@ const LEARNED_MS = 60_000;
  */
 const WAIT_SHARE = 0.9;
 /**
- * The lower bound of an inferred timeout. A shorter one would fail calls with long timeouts on an ordinary slow
- * commit.
+ * The lower bound of an inferred timeout. With a shorter timeout, an ordinary slow commit would fail the calls of
+ * callers who have long timeouts.
  */
 const TIMEOUT_MIN_MS = 750;
 
@@ -57,11 +57,9 @@ class SlowShard {
   forgetMs: TimeMs = 0;
   /** The open calls whose callers have hung up. */
   readonly abandoned = new Set<AbortController>();
-  /**
-   * How long each caller that hung up since `#sinceMs` had waited. `#longWaiters` counts the callers that waited for
-   * a slow answer in that time.
-   */
+  /** For each caller that has hung up since `#sinceMs`, how long the caller had waited. */
   #waitsMs: number[] = [];
+  /** The number of callers that have waited for a slow answer since `#sinceMs`. */
   #longWaiters = 0;
   #sinceMs: TimeMs = 0;
   #learned: { readonly timeoutMs: number; readonly untilMs: TimeMs } | undefined;
@@ -74,8 +72,8 @@ class SlowShard {
 
   onAnswerInTime(): void {
     this.#longWaiters += 1;
-    // A few early hang-ups must not shorten the timeout of the others. So discard the recorded hang-ups once the
-    // callers that waited for their answer outnumber them.
+    // A few early hang-ups must not shorten the timeout of the other callers. So discard the recorded hang-ups once
+    // more callers have waited for their answer than have hung up.
     if (this.#longWaiters > this.#waitsMs.length) this.#restart();
   }
 
@@ -178,7 +176,7 @@ function isOverload(error: unknown): boolean {
   return hasReason(error, "overloaded") || (error instanceof BacklogError && !error.isStalled);
 }
 
-/** True if a call has certainly not run, because of overload. */
+/** True if a call was shed because of overload, and has certainly not run. */
 function wasShed(error: unknown): boolean {
   if (!isOpError(error) || error.outcome !== "rejected") return false;
   return error.code === "DL_ERR_SYSTEM_BUSY" || error.code === "DL_ERR_ABORTED";

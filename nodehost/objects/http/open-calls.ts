@@ -2,8 +2,9 @@
  * Bounds the HTTP calls that are in progress on a host.
  *
  * Any object may use all of the ordinary limit, so that a burst to one object succeeds. Beyond that limit there are two
- * reserves of the same size. The first is closed to hot objects, which are those with many open calls. The second is
- * also closed to hot shards. So an overloaded object or shard cannot keep the calls to the others out.
+ * reserves of the same size. The first reserve is closed to hot objects, which are those with many open calls. The
+ * second reserve is closed to both hot objects and hot shards. So an overloaded object or shard cannot crowd out the
+ * calls to other objects or shards.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
@@ -13,7 +14,8 @@ import { objectIdOf } from "../state/task-store.js";
 
 /**
  * The ordinary limit of HTTP calls in progress on a host. On top of it come two reserves of the same size, which are
- * only for objects that have few open calls. The second reserve also requires that the object's shard has few.
+ * only for objects that have few open calls. The second reserve also requires that the object's shard has few open
+ * calls.
  */
 export const CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */

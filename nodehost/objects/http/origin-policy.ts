@@ -32,7 +32,10 @@ export class OriginPolicy {
     this.#names = [...own, ...names, ...this.#origins.map((origin) => new URL(origin).hostname)];
   }
 
-  /** Throws unless the request may be served. A listed origin gets the headers with which its page can read answers. */
+  /**
+   * Throws unless the request may be served. For a listed origin, it sets the headers that let the web page read the
+   * answer.
+   */
   check(request: IncomingMessage, host: string, response: ServerResponse): void {
     const { origin } = request.headers;
     if (origin !== undefined && this.#origins.includes(origin)) {
