@@ -1,5 +1,6 @@
 /**
- * Conformance check of a state machine with the given commands, for this project's tests and for applications.
+ * Checks a state machine's conformance by running the given commands. Both this project's tests and applications use
+ * the check.
  *
  * It finds:
  * - results or hashes that differ between two replicas
@@ -12,8 +13,9 @@
  *
  * machine-kit-disk.ts adds the checks of on-disk state machines. States are compared by `getHash`.
  *
- * Invariant: the check only does to a state machine what a host can do, so a correct state machine has no problems. For
- * example, it never makes a state machine recover from a snapshot that is older than its state.
+ * Invariant: the check only does to a state machine what a host can do, so it finds no problems in a correct state
+ * machine. For example, the check never makes a state machine recover from a snapshot that is older than the machine's
+ * state.
  */
 import { OpError } from "../../shared/errors.js";
 import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.js";
@@ -33,7 +35,7 @@ import { hashProblem, openResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
 import { OnDiskMachineCheck } from "./machine-kit-disk.js";
 
-/** A violated rule of the contract, and the symptom. */
+/** A rule of the state machine contract that was violated, and the symptom of the violation. */
 export interface MachineProblem {
   readonly check: "results" | "determinism" | "snapshot" | "recovery" | "point-in-time" | "restart" | "crash";
   readonly message: string;
@@ -57,8 +59,8 @@ const TICK_NS = 2_000_000n;
 /** Limits the busy-wait for `TICK_NS` under fake timers, which stop the clock. A real clock needs far fewer reads. */
 const TICK_READS_MAX = 250_000;
 /**
- * How far the clock is shifted for the second run: 400 days, 1 hour, 1 minute, 1 second and 1 millisecond. That changes
- * every field of a Date.
+ * How far the clock is shifted for the second run: 400 days, 1 hour, 1 minute, 1 second and 1 millisecond. This shift
+ * changes every field of a Date.
  */
 const CLOCK_STEP_MS = 34_563_661_001;
 
@@ -69,11 +71,11 @@ const NOWHERE: KitDisk = {
 
 /**
  * Tests a state machine against its contract: determinism, snapshots and recovery. Resolves to the problems that it
- * finds, or to an empty array. It needs no test runner. Without `getHash` it can compare only the results of commands,
- * and says so in a warning of the process.
+ * finds, or to an empty array. It needs no test runner. If the state machine has no `getHash`, the check can compare
+ * only the results of commands, and says so in a process warning.
  *
  * `commands` should contain every kind of command. On-disk state machines, and state machines that add files to their
- * snapshots, need a `disk` from `kitDirectories`. Without it, the check of an on-disk state machine rejects with
+ * snapshots, need a `disk` from `kitDirectories`. Without a `disk`, the check of an on-disk state machine rejects with
  * DL_ERR_INVALID_ARGUMENT.
  *
  * @example
@@ -105,7 +107,7 @@ class Check {
   readonly #commands: readonly Uint8Array[];
   readonly #disk: KitDisk;
   #hasWarned = false;
-  /** A warning that says how the state machine's methods differ from those that its app's declared `kind` calls for. */
+  /** A warning that says how the state machine's methods differ from those required by its app's declared `kind`. */
   #kindMismatch: string | undefined;
 
   constructor(app: App, commands: readonly Uint8Array[], disk: KitDisk) {
@@ -122,8 +124,8 @@ class Check {
     const firstResults = await reference.apply(0, half, 1);
     const middle = await this.#moment(reference, half);
     const results = [...firstResults, ...(await reference.apply(half, this.#commands.length, 1))];
-    // If the state machine's methods do not fit the app's declared kind, report that first. It is the likely cause of
-    // the failure, because `update` then gets other arguments than it expects.
+    // If the state machine's methods do not fit the app's declared kind, report the mismatch first. It is the likely
+    // cause of the failure, because `update` then gets arguments that it does not expect.
     if (reference.hasFailed && this.#kindMismatch !== undefined)
       this.problems.unshift({ check: "results", message: this.#kindMismatch });
     for (const problem of reference.found) this.#report("results", problem);
@@ -139,8 +141,8 @@ class Check {
     this.#warnIfHashIsConstant([emptyHash, middle.hash, end.hash]);
     await this.#checkSecondReplica(run, emptyHash);
     await this.#checkDates();
-    // Recover into a replica with fewer commands than the snapshot. If it already had the snapshot's state, a recovery
-    // that does nothing would pass.
+    // Recover into a replica that has applied fewer commands than the snapshot covers. If the replica already had the
+    // snapshot's state, a recovery that does nothing would pass.
     const few = Math.max(0, Math.min(3, half - 1));
     for (const chunkBytes of [1, 7]) await this.#recovered(middle, { after: few, chunkBytes }, run);
     await this.#recovered(middle, { after: 0, chunkBytes: 65_536 }, run);
@@ -163,7 +165,7 @@ class Check {
   }
 
   /**
-   * Checks whether the current time, read through `Date`, reaches the state or a result. It runs the commands twice
+   * Checks whether the current time, read through `Date`, affects the state or a result. It runs the commands twice
    * with a replacement for the class `Date`, and the two runs differ only in their clocks. The replacement can break
    * even a correct state machine, so the two runs are compared only with each other.
    */
@@ -203,12 +205,12 @@ class Check {
   }
 
   /**
-   * Applies the same commands to a second replica, later and in batches of another size. It must return the same
-   * results and hash.
+   * Applies the same commands to a second replica, later and in batches of a different size. The second replica must
+   * return the same results and hash.
    */
   async #checkSecondReplica({ results, hash }: Run, emptyHash: string | undefined): Promise<void> {
-    // Wait until the clock has advanced, so that a state machine that reads it behaves differently the second time.
-    // Busy-wait instead of using a timer, because the caller's test may have replaced the timers.
+    // Wait until the clock has advanced, so that a state machine that reads the clock behaves differently on the second
+    // replica. Busy-wait instead of using a timer, because the caller's test may have replaced the timers.
     const endNs = process.hrtime.bigint() + TICK_NS;
     for (let reads = 0; reads < TICK_READS_MAX && process.hrtime.bigint() < endNs; reads++);
     const twin = await this.#replica("determinism", 2);
@@ -227,8 +229,8 @@ class Check {
   }
 
   /**
-   * Checks a restore: a replica first applies `after` commands, and then recovers from the snapshot `saved`, which must
-   * replace the state that those commands have left.
+   * Checks a restore. A replica first applies the number of commands given by `after`, and then recovers from the
+   * snapshot `saved`. The snapshot must replace the state that those commands produced.
    */
   async #recovered(
     { at, hash, saved }: Moment,
@@ -256,8 +258,8 @@ class Check {
   }
 
   /**
-   * Checks that a snapshot contains the state at the time of `prepareSnapshot`, even if it is saved after further
-   * updates.
+   * Checks that a snapshot contains the state at the time of `prepareSnapshot`, even if the snapshot is saved after
+   * further updates.
    */
   async #pointInTime(half: number, halfHash: string | undefined): Promise<void> {
     if (this.#app.kind === "memory") return;
@@ -336,8 +338,8 @@ class Check {
 }
 
 /**
- * Opens an on-disk state machine and returns its index; throws unless that is in [from, to]. Returns 0 for other state
- * machines.
+ * Opens an on-disk state machine and returns its index. Throws if the index is outside [from, to]. Returns 0 for other
+ * state machines.
  */
 async function openAt(
   { machine: { kind, machine } }: StateMachineTestDriver,

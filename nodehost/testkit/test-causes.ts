@@ -1,13 +1,13 @@
 /**
- * Gives the errors of `TestObjects` the exception of the application as their `cause`, so that a failed test shows the
- * line that threw. A call's answer carries only a message, because on a host it passes through the log and the network.
+ * Sets the application's exception as the `cause` of a `TestObjects` error, so that a failed test shows the line that
+ * threw. A call's answer carries only a message, because on a host the answer passes through the log and the network.
  */
 import type { ErrorHandler, ErrorSource } from "../../shared/env/error-tracker.js";
 import { isOpError } from "../../shared/errors.js";
 
 type Called = Pick<ErrorSource, "type" | "key" | "name">;
 
-/** Remembers the exceptions that application code throws, to attach each to the error of its call as `cause`. */
+/** Remembers each exception that application code throws, so that it can become the `cause` of the call's error. */
 export class ErrorCauseTracker {
   /** The exceptions that were thrown, but are not yet attached to the error of their call. The oldest comes first. */
   #waiting: (Called & { readonly thrown: unknown })[] = [];
@@ -30,7 +30,7 @@ export class ErrorCauseTracker {
     return Object.defineProperty(error, "cause", { value: found.thrown, writable: true, configurable: true });
   }
 
-  /** Drops the exceptions that belong to no call of the test, such as those from calls that effects made. */
+  /** Drops the exceptions that did not come from the test's own calls, for example from a call made by an effect. */
   clear(): void {
     this.#waiting = [];
   }

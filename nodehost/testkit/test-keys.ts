@@ -1,4 +1,4 @@
-/** The result of `TestObjects.keys`: tests read it as an array, and code that was written for a client as a generator. */
+/** The result of `TestObjects.keys`. Tests read it as an array. Code written for a client reads it as a generator. */
 
 /**
  * Adds the methods of an async generator to the array. `begin` runs before the generator's first key. The methods are

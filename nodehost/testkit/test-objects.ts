@@ -1,6 +1,7 @@
 /**
- * `import { TestObjects } from "drumline/objects/testing"`: objects in the process of a test, without hosts and disks.
- * Commands go through the same executor, log entries and state machine as on a host, and the test controls the clock.
+ * `import { TestObjects } from "drumline/objects/testing"`: runs objects inside the test's process, without hosts and
+ * disks. Commands go through the same executor, log entries and state machine as on a host, and the test controls the
+ * clock.
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
@@ -63,7 +64,7 @@ import { browserClientRoute } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
-/** If alarms and messages write this many log entries while the test makes no call, they count as an endless loop. */
+/** Alarms and messages count as an endless loop if they write this many log entries without a call from the test. */
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
 
@@ -79,10 +80,10 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
 /**
  * Runs objects in memory for unit tests, with a fake clock and without hosts or disks.
  *
- * A call resolves only after the messages that it caused have run. The same holds for its effects and their `done` or
- * `failed` handlers, unless an effect waits for something.
+ * A call resolves only after the messages that it caused have run. The call also waits for its effects and their `done`
+ * or `failed` handlers, unless an effect itself waits for something.
  *
- * It is a {@link FeedClient}, so code that takes the result of `connect` or `open` runs on it too.
+ * `TestObjects` is a {@link FeedClient}, so you can pass it to code that takes the result of `connect` or `open`.
  *
  * @example
  * ```ts
@@ -113,9 +114,9 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
   /**
-   * Resolves when the replica has taken over as leader. Calls wait for this, so that none can set an alarm earlier. If
-   * the replica found an overdue alarm while taking over, it would suspect that alarm of having caused a crash, and
-   * pause.
+   * Resolves when the replica has taken over as leader. Calls wait for this promise, so that no call can set an alarm
+   * before the takeover. If the replica found an overdue alarm while taking over, it would suspect that alarm of having
+   * caused a crash, and pause.
    */
   readonly #started = nextTurn();
   #nowMs: number;
@@ -125,7 +126,7 @@ export class TestObjects extends Administration implements FeedClient {
   /** Callbacks that were postponed because `ENTRIES_MAX` was reached. `#resume` runs them. */
   readonly #held: (() => void)[] = [];
 
-  /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
+  /** `nowMs` is the initial time of the clock that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
     const callObject = (call: ObjectCall) => this.#operate(call);
     const shards = { callObject, host: () => ({ callObject }) };
@@ -143,7 +144,7 @@ export class TestObjects extends Administration implements FeedClient {
         return { route, successors: NO_SUCCESSORS, closed: this.#closing.signal, shards, now: () => this.#nowMs };
       },
     });
-    // Test for `map` and not for an array, because an iterator has `map` too, and works here.
+    // Check for a `map` method instead of an array, because an iterator also has `map` and works here.
     if (typeof definitions?.map !== "function") {
       throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
     }
@@ -174,7 +175,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   /**
    * Alarms, messages, timers and effects that have thrown. They run again when time passes. At the end of the list are
-   * the effects that have failed permanently and have no `failed` handler. They have the field `givenUp`.
+   * the effects that have failed permanently and have no `failed` handler. Those effects have the field `givenUp`.
    */
   get failing(): readonly FailingTask[] {
     const { failing, givenUp = [] } = statusOf({ shardId: SHARD, machine: this.#machine, time: () => this.#nowMs });
@@ -203,7 +204,7 @@ export class TestObjects extends Administration implements FeedClient {
     } while (this.#nowMs < endMs);
   }
 
-  /** From now on `run` does the work of this effect, for example instead of a payment provider. */
+  /** Replaces the named effect's work with `run` from now on, for example to stand in for a payment provider. */
   replaceEffect<Definition extends ObjectDefinition, Name extends keyof NonNullable<Definition["effects"]> & string>(
     definition: Definition,
     name: Name,
@@ -218,8 +219,8 @@ export class TestObjects extends Administration implements FeedClient {
 
   /**
    * Resolves when no effect is running, and the `done` or `failed` handlers of the effects have run. Use it for effects
-   * that wait for something real, such as a local server. The fake clock does not advance meanwhile, so they neither
-   * time out nor are retried.
+   * that wait for something real, such as a local server. The fake clock does not advance meanwhile, so the effects do
+   * not time out and are not retried.
    */
   async finishEffects(): Promise<void> {
     await this.#settled();
@@ -236,8 +237,8 @@ export class TestObjects extends Administration implements FeedClient {
   };
 
   /**
-   * Returns the handle of one object. `options` is the name of the caller as whom the calls are made. An exception of a
-   * command or query is the `cause` of the error with which the call rejects.
+   * Returns the handle of one object. `options` is the caller's name, and the handle's calls are made as that caller.
+   * If a command or query throws, the call rejects with an error whose `cause` is that exception.
    *
    * Instead of the caller's name you may pass a client's options, including `caller`. `timeoutMs` never expires.
    */
@@ -309,11 +310,11 @@ export class TestObjects extends Administration implements FeedClient {
     return { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
   }
 
-  /** Keys of all existing objects of a type, sorted. It does not ask `authorize`. */
+  /** Keys of all existing objects of a type, sorted. This overload does not call `authorize`. */
   keys(definition: ObjectDefinition): readonly string[];
   /**
-   * Yields the same keys for use with `for await`, as a real client does. It warns if `authorize` would refuse such a
-   * client.
+   * Yields the sorted keys of all existing objects of a type for use with `for await`, as a real client does. Warns if
+   * `authorize` would refuse a real client.
    */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
@@ -335,8 +336,8 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Resolves to true if the object exists. The type's `authorize` is called for the user `options.caller`, or without
-   * that option as for a client that has no name.
+   * Resolves to true if the object exists. The type's `authorize` is called for the user `options.caller`. Without that
+   * option, `authorize` is called as it would be for a client that has no name.
    */
   async exists(
     definition: string | ObjectDefinition,
@@ -402,7 +403,10 @@ export class TestObjects extends Administration implements FeedClient {
 
   /** Stores objects as they are, for example states of an older version for a test of `migrate`. */
   override import(objects: Iterable<ObjectRecord>): Promise<void>;
-  /** The same with the options and the result of a client's `import`, but `replace` is true by default. */
+  /**
+   * Stores objects as they are. This overload has the options and the result of a client's `import`, except that
+   * `replace` is true by default.
+   */
   override import(
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: ImportOptions,
@@ -416,7 +420,7 @@ export class TestObjects extends Administration implements FeedClient {
     return await super.import(objects, { ...options, replace: options?.replace ?? true });
   }
 
-  /** Resolves to the status of the one shard that has all objects. */
+  /** Resolves to the status of the single shard, which holds all objects. */
   async status(): Promise<ObjectShardStatus[]> {
     return [await createOperationCaller((call) => this.#operate(call))(SHARD, "status", undefined)];
   }
@@ -482,12 +486,12 @@ export class TestObjects extends Administration implements FeedClient {
   }
 
   /**
-   * Returns the simulated host on which the replica runs. The host schedules all its work as microtasks, so that work
-   * has finished by the next iteration of the event loop.
+   * Returns the simulated host on which the replica runs. The host schedules all its work as microtasks. All of that
+   * work has therefore finished by the next iteration of the event loop.
    */
   #port(): ReplicaPort {
     const soon = (call: () => void): TimerHandle => {
-      // Stop an endless loop by counting entries, because no timer interrupts microtasks, not even the test runner's
+      // Count log entries to stop an endless loop. No timer can interrupt microtasks, not even the test runner's
       // timeout.
       if (this.#entries < ENTRIES_MAX) queueMicrotask(call);
       else this.#held.push(call);

@@ -1,4 +1,6 @@
-/** Connects the browser clients of `TestObjects.attach` to its replica, and checks their calls as a host does. */
+/**
+ * Connects the browser clients of `TestObjects.attach` to the test's replica, and checks their calls as a host does.
+ */
 import { createFollowTransport } from "../../shared/client/objects/data-calls.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
@@ -9,7 +11,7 @@ import type { BrowserRoute } from "../../shared/web/gateway/route.js";
 interface Shard {
   time(): number;
   call(call: ObjectCall): Promise<ObjectAnswer>;
-  /** Refuses types without `authorize`. */
+  /** Refuses to watch an object whose type has no `authorize`. */
   watch(query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 

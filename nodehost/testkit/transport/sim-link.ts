@@ -88,7 +88,7 @@ export class SimLink {
     this.#line.after(() => this.#fail(generation, new OpError("DL_ERR_UNREACHABLE", "the peer closed")));
   }
 
-  /** A peer has connected to this host, so it is alive: connect without waiting for the backoff. */
+  /** Called when a peer has connected to this host. The peer is alive, so a link to it may skip the backoff. */
   seen(hostId: Target, address: string): void {
     if (this.#state === "idle" && (this.target === hostId || this.target === address)) this.#nextAttemptAt = 0;
   }

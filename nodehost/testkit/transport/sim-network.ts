@@ -3,9 +3,9 @@
  * All randomness and timers are injected, so a seed always produces the same history. All traffic passes through the
  * real codec.
  *
- * The fault settings (`knobs`) drop, duplicate, reorder and delay the messages that one flush sends. A real connection
- * that breaks and is reopened can do the same. `block` cuts one direction between two hosts, and `partition` cuts both.
- * Without knobs, order is preserved per link.
+ * The fault settings (`knobs`) drop, duplicate, reorder and delay the messages that one flush sends. The same faults
+ * can occur when a real connection breaks and is reopened. `block` cuts one direction between two hosts, and
+ * `partition` cuts both. Without knobs, order is preserved per link.
  */
 import type { Env } from "../../../shared/env/env.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";

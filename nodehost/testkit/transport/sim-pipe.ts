@@ -1,6 +1,6 @@
 /**
  * A simulated connection for one snapshot stream, with two ends. Bytes arrive in order, with the delays of the network.
- * While the reader pauses, bytes accumulate up to a window; beyond it the writer must wait.
+ * While the reader pauses, bytes accumulate up to the size of a window. Beyond that size, the writer must wait.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";

@@ -1,4 +1,7 @@
-/** The transport of one host in a SimWorld: codec, handshake and snapshot protocol of TCP, on virtual time. */
+/**
+ * The transport of one host in a SimWorld. It runs the TCP transport's codec, handshake and snapshot protocol on
+ * virtual time.
+ */
 import { ByteReader, MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
 import type { WireMessage } from "../../../shared/raft/message.js";

@@ -31,7 +31,7 @@ export interface SimNetworkOptions {
   readonly onDelivery?: (from: string, to: string, bytes: Uint8Array) => void;
 }
 
-/** A simulated host's transport that listens at an address, as the other transports of the network see it. */
+/** A simulated host's transport, which listens at an address. The network's other transports use this interface. */
 export interface SimStation {
   readonly core: TransportCore;
   readonly address: string;
@@ -74,8 +74,8 @@ export class SimWorld implements Delays {
   }
 
   /**
-   * Blocks one direction between two addresses; the other one stays open. When data in flight meets the block, its
-   * connection breaks.
+   * Blocks one direction between two addresses; the opposite direction stays open. When data in flight meets the block,
+   * the connection that carries the data breaks.
    */
   block(from: string, to: string): void {
     const blocked = this.#blocked.get(from) ?? new Set();
@@ -103,7 +103,7 @@ export class SimWorld implements Delays {
     this.#blocked.clear();
   }
 
-  /** Limits each connection from or to this address to a bandwidth. Infinity removes the limit. */
+  /** Limits the bandwidth of each connection from or to this address. Infinity removes the limit. */
   throttle(address: string, bytesPerSecond: number): void {
     this.#bytesPerSecond.set(address, bytesPerSecond);
   }
@@ -114,12 +114,12 @@ export class SimWorld implements Delays {
     return (1_000 * bytes) / Math.min(rateOf(from), rateOf(to));
   }
 
-  /** False while this direction is blocked. */
+  /** True unless the direction from `from` to `to` is blocked. */
   reaches(from: string, to: string): boolean {
     return this.#blocked.get(from)?.has(to) !== true;
   }
 
-  /** Delivers raw bytes on an accepted connection, as from a peer with a faulty encoder. */
+  /** Delivers raw bytes on an accepted connection, as if they came from a peer with a faulty encoder. */
   inject(from: string, to: string, bytes: Uint8Array): void {
     const sender = this.#bound.get(from);
     if (sender !== undefined) this.#bound.get(to)?.deliver(sender.core.hello(), bytes);

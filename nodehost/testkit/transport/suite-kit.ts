@@ -19,7 +19,7 @@ export interface BlockSpec {
 
 /**
  * Returns a block (a batch) of application entries whose commands have the same length. The block is sealed, which
- * means that its header has its shard id, index, term and checksum.
+ * means that its header contains the shard id, index, term and checksum.
  */
 export function sampleBlock(spec: BlockSpec): EntryBlock {
   const builder = new BlockBuilder();
@@ -100,7 +100,7 @@ export function sampleMessages(): WireMessage[] {
   ];
 }
 
-/** Returns one sample of each kind of `HostPulse` (a message between hosts) that concerns quiescent shards. */
+/** Returns one sample of each `HostPulse` kind that concerns quiescent shards. A pulse is a message between hosts. */
 export function samplePulses(): HostPulse[] {
   const sums = Uint32Array.from({ length: 2 * PULSE_GROUPS }, (_, i) => i * 0x01000193);
   const row = { shardId: 5, term: 3, leaderId: 1, memberId: 2 };
@@ -131,7 +131,7 @@ export interface RecordedMessage {
 
 type Store = TransportHandler["onSnapshot"];
 
-/** A handler that records all events. `until` waits for a condition on them. */
+/** A handler that records all events. `until` waits until the recorded events meet a condition. */
 export class Recorder implements TransportHandler {
   readonly received: RecordedMessage[] = [];
   readonly hellos: Hello[] = [];

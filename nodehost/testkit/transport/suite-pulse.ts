@@ -1,4 +1,4 @@
-/** Tests of heartbeats and pulses (host-level messages, see shared/raft/pulse.ts) that every transport must pass. */
+/** Every transport must pass these tests of heartbeats and pulses (host-level messages, see shared/raft/pulse.ts). */
 import assert from "node:assert/strict";
 import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
@@ -6,7 +6,7 @@ import { beginFrame, FrameKind, sealFrame } from "../../transport/frame.js";
 import { numberedMessage, samplePulses } from "./suite-kit.js";
 import type { ClusterTest } from "./test-cluster.js";
 
-/** Registers the transport tests for heartbeats, and for pulses, which are messages that concern no single shard. */
+/** Registers the transport tests for heartbeats and pulses. A pulse is a message that is not tied to one shard. */
 export function registerPulseTests(clusterTest: ClusterTest): void {
   registerOrderTests(clusterTest);
   registerLossTests(clusterTest);

@@ -232,7 +232,7 @@ function registerEndTests(clusterTest: ClusterTest): void {
   });
 
   clusterTest("a host that closes breaks its streams on both sides", async (c) => {
-    // Make the stall timeout endless, so that only noticing the closed connection can end the streams.
+    // Make the stall timeout endless, so that a stream can end only when its host notices the closed connection.
     const limits = { snapshotStallMs: 2_000_000_000 };
     const a = await c.host({ host: 1, limits });
     const b = await c.host({ host: 2, limits });

@@ -277,7 +277,7 @@ function registerBadPeerTests(clusterTest: ClusterTest): void {
   });
 }
 
-/** Tests of hosts with different wire versions that every transport must pass. */
+/** Every transport must pass these tests, in which the hosts have different wire versions. */
 function registerVersionTests(clusterTest: ClusterTest): void {
   for (const version of [1, 3]) {
     clusterTest(`a host that only speaks wire version ${version} is refused, typed on both sides`, async (c) => {

@@ -86,7 +86,7 @@ export class Cluster {
   delay(ms: number): Promise<void> {
     return new Promise((resolve) => {
       this.harness.env.timers.after(ms, resolve);
-      // Env timers do not keep the process alive, so a real interval does that until the delay is over.
+      // Env timers do not keep the process alive, so a real interval keeps it alive until the delay is over.
       const keep = setInterval(() => {}, 1000);
       this.harness.env.timers.after(ms, () => clearInterval(keep));
     });
@@ -105,5 +105,5 @@ export class Cluster {
   }
 }
 
-/** A function that registers a test, whose body gets a new cluster. */
+/** A function that registers a test. The test's body gets a new cluster. */
 export type ClusterTest = (name: string, body: (cluster: Cluster) => Promise<void>) => void;
