@@ -1,7 +1,7 @@
 /**
- * `import … from "drumline/kv"`: the key-value apps `kv` and `kv-disk`, which every host started by the `drumline`
- * command offers, and a client for their shards. docs/internals/formats.md describes commands, queries and answers as
- * bytes.
+ * `import … from "drumline/kv"`: the key-value apps `kv` and `kv-disk`, and a client for their shards. Every host that
+ * is started by the `drumline` command offers both apps. docs/internals/formats.md describes the byte formats of
+ * commands, queries and answers.
  */
 export {
   decodeKvAnswer,

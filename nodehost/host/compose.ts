@@ -168,8 +168,8 @@ async function watchDirectory(
 }
 
 /**
- * Returns the host id and deployment id that the data directory must have. A host with masters, a new data directory
- * and no configured deployment id asks the masters for that id.
+ * Returns the host id and deployment id that the data directory must have. The host asks its masters for the deployment
+ * id if it has masters, its data directory is new, and no deployment id is configured.
  */
 async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: Env): Promise<ExpectedIdentity> {
   const { hostId, deploymentId, master, mutualTls, dataDir } = options;
@@ -180,9 +180,9 @@ async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: E
 }
 
 /**
- * Returns the function with which a host that has the default deployment id adopts another id; undefined for any other
- * host. It changes `identity` in place, because all parts of the host share that object and read the id when they need
- * it.
+ * Returns a function that makes the host adopt another deployment id. Returns undefined unless the host has the default
+ * deployment id. The returned function changes `identity` in place, because all parts of the host share that object and
+ * read the id when they need it.
  */
 function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity): Parts["takeDeployment"] {
   if (identity.deploymentId !== DEFAULT_DEPLOYMENT_ID) return undefined;
@@ -202,9 +202,9 @@ function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics
 }
 
 /**
- * Creates the log directory for a new host, before its identity is first written. If there is an identity but no log
- * directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host, which could then vote
- * twice in a term (P49 in docs/internals/pitfalls.md).
+ * Creates the log directory for a new host, before the host's identity is first written. If there is an identity but no
+ * log directory, throws DL_ERR_DATA_LOST: the log was removed, and with it all votes of this host. The host could then
+ * vote twice in a term (P49 in docs/internals/pitfalls.md).
  */
 async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
   const directory = dataPaths({ dataDir }).logDb;
@@ -217,8 +217,8 @@ async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
 }
 
 /**
- * Reports a fatal error of the log to `onFatal`, only once. The log may fail before the engine exists. If it fails
- * after that, the engine must be stopped too.
+ * Reports a fatal error of the log to `onFatal`, only once. The log may fail before the engine exists. If the log fails
+ * once the engine exists, the engine must be stopped too.
  */
 class FatalRelay {
   readonly #onFatal: (error: unknown) => void;

@@ -1,6 +1,6 @@
 /**
- * NodeHost, the main class of the library: opens a host and closes it. Its other calls are in HostCalls, which the
- * host's services use without an import cycle.
+ * NodeHost, the main class of the library: opens a host and closes it. The other methods of NodeHost are in HostCalls,
+ * so that the host's services can use them without an import cycle.
  *
  * Invariants: if `open` fails, it releases everything that it opened; `close` runs once and answers all open requests.
  */
@@ -126,8 +126,8 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /**
    * The check behind `/readyz` of `drumline nodehost`. The host is ready when every replica with data here runs and has
    * caught up once, so that a rolling restart may stop the next host. Returns "" if the host is ready, and otherwise
-   * one line for each reason. The host begins to check at the first call, so poll it. A host that was ready stays ready
-   * until it closes, or until its data directory is refused.
+   * one line for each reason. The host begins to check at the first call, so poll this method. A host that was ready
+   * stays ready until it closes, or until its data directory is refused.
    */
   whyNotReady(): string {
     const { closed, refusal } = this.parts.engine;
@@ -137,7 +137,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     return this.#readiness.why;
   }
 
-  /** Reports to the masters now, and not only when the interval has passed. @internal */
+  /** Sends a report to the masters now, without waiting for the report interval. @internal */
   reportNow(): void {
     this.#services?.report();
   }
@@ -157,7 +157,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /**
    * Stops all replicas and releases all resources. Idempotent. Open requests settle as `terminated`. If a disk or a
    * state machine does not return within `timeoutMs` (default 60,000), rejects with DL_ERR_TIMEOUT; the directory then
-   * stays locked until the process ends. Running effects of objects first get some time to finish.
+   * stays locked until the process ends. If effects of objects are still running, they first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
     this.#closing ??= this.#close(timeoutOf(options, CLOSE_TIMEOUT_MS));

@@ -1,6 +1,6 @@
 /**
- * Starts the optional services of a NodeHost: the gRPC API, and the agent that reports to the masters. At start it also
- * restarts every replica whose data and app are on this host, which needs no master.
+ * Starts the optional services of a NodeHost: the gRPC API, and the agent that reports to the masters. At start, this
+ * module also restarts every replica whose data and app are on this host. These restarts need no master.
  */
 
 import { Guard, portWarning } from "../../shared/access/index.js";
@@ -54,7 +54,7 @@ export interface ServicesContext {
   readonly takeDeployment: Parts["takeDeployment"];
   /**
    * Resolves when no restarted replica waits for its identity check any more: the peers have answered, or could not be
-   * asked. A peer may know that this data directory is an old copy, or know a replica on another directory.
+   * asked. A peer may know that this data directory is an old copy, or that a replica is in another data directory.
    */
   readonly asked: () => Promise<void>;
 }
@@ -64,7 +64,7 @@ export interface Services {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;
   readonly serveLocal: GrpcService["serveLocal"];
-  /** Why the replica of a shard was not restarted when the host opened. */
+  /** For each shard whose replica failed to restart when the host opened, the reason for the failure. */
   readonly startFailures: ReadonlyMap<ShardId, string>;
   /** Sends a report to the masters now, if the host has masters. */
   report(): void;
@@ -187,8 +187,8 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
 }
 
 /**
- * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently, so it is done
- * only if the directory is outdated or copied, or if this host was removed. Even a removed host keeps running as long
+ * Handles a master's refusal of this host. Refusing the data directory stops its replicas permanently. So the directory
+ * is refused only if it is outdated or copied, or if this host was removed. Even a removed host keeps running as long
  * as it has a replica, because that replica's shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
@@ -333,7 +333,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     get reportIntervalMs() {
       return pace.reportIntervalMs;
     },
-    // A custom master client may never call `learnTime`, so stop waiting for the time once it has answered a report.
+    // A custom master client may never call `learnTime`, so stop waiting for the time once a report is answered.
     ...(link.client !== undefined && { onAnswered: () => host.clock.expectNoTime() }),
     rowOf: (shardId) => {
       const replica = context.engine.replica(shardId);
@@ -360,7 +360,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     },
   });
   late.agent = agent;
-  // Wait for the peers' identity checks, because the first report must say whether they refuse this data directory.
+  // Wait for the peers' identity checks, because the first report must say if a peer refuses this data directory.
   const state = { closed: false };
   void context.asked().then(() => {
     if (state.closed) return;

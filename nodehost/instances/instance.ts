@@ -13,8 +13,8 @@ import { type NodeHostOptions, readIdentity } from "../api/index.js";
 import { NodeHost } from "../host/nodehost.js";
 
 /**
- * The instance that a process runs: one of several hosts that an application runs on one machine. It is passed to the
- * module's `start` function; see `startInstances`.
+ * The instance that a process runs: one of several hosts that an application runs on one machine. The instance is
+ * passed to the `start` function of the application's module; see `startInstances`.
  */
 export interface Instance {
   /** Number of this instance, starting at 1. */
@@ -22,9 +22,10 @@ export interface Instance {
   /** Number of instances on this machine. */
   readonly count: number;
   /**
-   * Opens the NodeHost of this instance. `options` are those of the first instance. Each further instance gets
-   * directories of its own below `instances` in `dataDir` and `walDir`, and ports that are 10 higher than those of the
-   * previous instance. The label `machine` defaults to the host name in `raftAddress`. A label `name` is numbered.
+   * Opens the NodeHost of this instance. `options` are those of the first instance. Each further instance gets its own
+   * directories, below the `instances` folder in `dataDir` and in `walDir`. Its ports are 10 higher than the previous
+   * instance's ports. The label `machine` defaults to the host name in `raftAddress`. From instance 2 on, the instance
+   * number is appended to the label `name`, if there is one.
    *
    * Rejects as `NodeHost.open` does. Also rejects with DL_ERR_INVALID_CONFIG if `options` have a `hostId`, or if an
    * instance with a number above `count` has data in `dataDir`.

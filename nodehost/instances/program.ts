@@ -8,8 +8,8 @@ import { createInstance } from "./instance.js";
 import { type RunningInstance, START_FUNCTION_NAME } from "./start-instances.js";
 
 /**
- * Timeout for transferring leaderships at shutdown. With a transfer, clients wait only for a round trip and not for an
- * election.
+ * Timeout for transferring leaderships at shutdown. If a leadership is transferred, clients wait only for a round trip
+ * and not for an election.
  */
 const DRAIN_MS = 5_000;
 

@@ -5,19 +5,19 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { instancesForCores, Supervisor, startChild } from "../../shared/instances/index.js";
 
-/** Name of the function that the module exports. */
+/** Name of the function that the application's module exports. */
 export const START_FUNCTION_NAME = "start";
 
 const COUNT_MAX = 256;
 const PROGRAM = new URL("./program.js", import.meta.url);
 const CLOSE_MS = 60_000;
 /**
- * Interval of a dummy timer that keeps the process alive while no instance runs. The timers of `Env` do not keep it
- * alive.
+ * Interval of a dummy timer that keeps the process alive while no instance runs. The timers of `Env` do not keep the
+ * process alive.
  */
 const KEEP_ALIVE_MS = 2 ** 30;
 
-/** The module that `startInstances` runs, and in how many processes. */
+/** The options of `startInstances`: the module to run, and the number of processes. */
 export interface InstancesOptions {
   /**
    * Module of the application. Each process loads it and calls its export `start` with an `Instance`. The function
@@ -43,8 +43,8 @@ export interface Instances {
   /** Number of instances. */
   readonly count: number;
   /**
-   * Resolves when all instances are ready for the first time. Rejects if every one failed before any was ready; then
-   * none is started again.
+   * Resolves when all instances are ready for the first time. Rejects if all instances failed before any instance was
+   * ready. In that case, no instance is restarted.
    */
   readonly ready: Promise<void>;
   /** Shuts all instances down gracefully, and kills those that take longer than a minute. */
@@ -52,8 +52,8 @@ export interface Instances {
 }
 
 /**
- * Starts the instances. An instance that exits is restarted, after a pause that grows with each failure. They shut down
- * gracefully when this process exits. Throws DL_ERR_INVALID_CONFIG.
+ * Starts the instances. An instance that exits is restarted, after a pause that grows with each failure. The instances
+ * shut down gracefully when this process exits. Throws DL_ERR_INVALID_CONFIG.
  */
 export function startInstances(options: InstancesOptions): Instances {
   const { module, count: wanted = "auto", logger } = options;

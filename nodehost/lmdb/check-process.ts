@@ -2,7 +2,8 @@
  * The child processes that check LMDB environments (live-reader.ts). Starting Node costs far more than checking a small
  * file, so a child waits a while for the next check.
  *
- * Invariant: a child is reused only after a check that passed. Any other check settles only when its child has exited.
+ * Invariant: a child is reused only after a check that passed. A check that does not pass settles only when its child
+ * has exited.
  */
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
@@ -29,7 +30,7 @@ export class CheckProcess {
   #timer: NodeJS.Timeout | undefined;
   #settle: ((result: LmdbCheckResult) => void) | undefined;
 
-  /** Takes the idle child for this program, if there is one. The caller must call its `check` immediately. */
+  /** Takes the idle child for this program, if there is one. The caller must call the child's `check` immediately. */
   static takeIdle(idle: IdleCheckProcesses, program: string): CheckProcess | undefined {
     const found = idle.get(program);
     idle.delete(program);
@@ -46,7 +47,7 @@ export class CheckProcess {
       const ended = child.killed ? `no progress for ${LIMITS.lmdbWalkMs} ms` : (signal ?? firstErrorLine(this.#stderr));
       this.#onExit({ verdict: verdictOfChildExit(this.#stdout, { signal, code }), ended });
     });
-    // The pipes may be missing: a process that could not be created for lack of file descriptors has none.
+    // The pipes may be missing: if the spawn failed for lack of file descriptors, the child has no pipes.
     child.stdout?.setEncoding("utf8").on("data", (text: string) => this.#onOutput(text));
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-OUTPUT_LENGTH_MAX);

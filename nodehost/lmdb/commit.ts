@@ -1,7 +1,7 @@
 /**
  * Commits to LMDB. Always commit through `commitLmdb`: it reports a full disk as DL_ERR_DISK_FULL, and handles every
- * rejected promise, because an unhandled one would crash the process. The lmdb package rejects a failed commit with a
- * generic error, whose property `commitError` is a promise that rejects with the real cause.
+ * rejected promise, because an unhandled rejection would crash the process. The lmdb package rejects a failed commit
+ * with a generic error. That error's `commitError` property is a promise that rejects with the real cause.
  *
  * A failed commit has changed nothing, and the environment can still be used.
  */
@@ -14,8 +14,8 @@ import { isError } from "../../shared/kinds.js";
 import type { InUseMarkerFile } from "./use-mark.js";
 
 /**
- * Size of the test file that is written after a commit has failed with EIO, which a full disk can cause. If the test
- * file cannot be written either, the disk is full.
+ * Size of the test file that is written after a commit has failed with EIO. A full disk can cause EIO. If the test file
+ * cannot be written either, the disk is full.
  */
 const PROBE_BYTES = 16 * 1024 * 1024;
 const PROBE_STEP_BYTES = 1024 * 1024;
@@ -27,8 +27,8 @@ const FREED_BYTES_MIN = 64 * 1024;
 
 /**
  * Commits to one LMDB environment. The lmdb package prints each failed commit on stderr. So once a commit has found the
- * disk full, later commits fail without being tried until space has been freed. The 4th, 8th, 16th, … of them is tried
- * regardless, because a smaller commit may fit into the file's free pages.
+ * disk full, later commits fail without being tried until space has been freed. The 4th, 8th, 16th, … of these later
+ * commits is tried regardless, because a smaller commit may fit into the file's free pages.
  */
 export class LmdbWriter {
   readonly #directory: string;
@@ -93,7 +93,7 @@ function isShortWrite(error: unknown): boolean {
   return isError(error) && "code" in error && error.code === constants.errno.EIO;
 }
 
-/** True if `bytes` more bytes do not fit on the disk. It writes a test file, because statfs does not reflect quotas. */
+/** True if `bytes` more bytes do not fit on the disk. Writes a test file, because statfs does not reflect quotas. */
 async function isDiskFullAt(directory: string, bytes: number): Promise<boolean> {
   const path = join(directory, "room-probe");
   try {

@@ -3,7 +3,7 @@
  * event loop would wait for the disk once per page. lmdb does not expose the position of a value, so this module
  * searches the B-tree with ordinary file reads.
  *
- * Invariant: as in read-ahead.ts, the load is only a hint, and gives up at anything unexpected.
+ * Invariant: as in read-ahead.ts, loading is only a hint. The loader gives up if it finds anything unexpected.
  */
 import { closeSync, openSync, readSync } from "node:fs";
 import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, PAGE, readUint48At } from "./pages.js";
@@ -15,8 +15,8 @@ const META_BYTES = 256;
  */
 const LARGE_BYTES = 16 * 1024;
 /**
- * After a large value has been read, this many further reads are expected to find a large value too, and so use the
- * B-tree search.
+ * After a large value has been read, this many further reads are expected to find a large value too. These reads
+ * therefore use the B-tree search.
  */
 const READS_AFTER_LARGE = 64;
 

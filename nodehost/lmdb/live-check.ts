@@ -1,9 +1,9 @@
 /**
- * Checks the records of an LMDB environment that is in use, in a child process (live-reader.ts), because damaged pages
- * crash the process that reads them.
+ * Checks the records of an LMDB environment that is in use. The check runs in a child process (live-reader.ts), because
+ * damaged pages crash the process that reads them.
  *
  * Invariants: as in walk.ts, only the child's verdict or its crash counts as damage. A child never leaves a stale
- * reader slot in the lock file, which would keep LMDB from reusing pages.
+ * reader slot in the lock file. Such a slot would keep LMDB from reusing pages.
  */
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";

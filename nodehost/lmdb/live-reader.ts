@@ -1,12 +1,12 @@
 /**
  * The child process of live-check.ts. It reads all records of an environment in batches (`SLICE`), while the host
- * writes to the environment. It reports its progress on stdout (walk-steps.ts), with a dot for each batch, and any
- * error on stderr.
+ * writes to the environment. The child reports its progress on stdout (walk-steps.ts), with a dot for each batch. It
+ * reports any error on stderr.
  *
- * LMDB reuses no page that an open reader may need, so a long transaction would make the file grow. Invariant: after
- * each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction continues at
- * the next key. Only the check after a crash keeps its transaction however old it gets, because that check must
- * compare the totals.
+ * LMDB does not reuse a page that an open reader may need, so a long transaction would make the file grow. Invariant:
+ * after each batch, a transaction that is more than `COMMITS_MAX` commits old is closed, and a new transaction
+ * continues at the next key. Only the check after a crash keeps its transaction however old it gets, because that check
+ * must compare the totals.
  */
 import { accessSync, constants, writeSync } from "node:fs";
 import { setPriority } from "node:os";
@@ -23,7 +23,7 @@ import { CheckProgressLine } from "./walk-steps.js";
 export interface RecordChecker {
   /** Called for each record, in key order. The value is valid only during the call. */
   add(key: Buffer, value: Buffer): void;
-  /** Compares the records with the stored totals. Called only if all of them came from one transaction. */
+  /** Compares the records with the stored totals. Called only if all records came from one transaction. */
   compareTotals(): void;
 }
 
@@ -118,7 +118,7 @@ export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof p
   if (isWhole) checker.compareTotals();
 }
 
-/** Checks one batch of records, starting after the key `after`. Returns undefined if it has reached the end. */
+/** Checks one batch of records, starting after the key `after`. Returns undefined once the scan has reached the end. */
 function readSlice(
   db: Db,
   checker: RecordChecker,

@@ -1,8 +1,8 @@
 /**
  * Opens the LMDB of a state machine. LMDB survives a crash, but damaged pages may have caused the crash. If the in-use
- * marker (use-mark.ts) shows that this is possible, a child process first reads all pages (walk.ts), so that damage
- * becomes an error instead of a restart loop. After any other crash, the host checks the file while it is in use. A
- * file that consists mostly of free pages is rewritten (rewrite.ts).
+ * marker (use-mark.ts) shows that such a cause is possible, a child process first reads all pages (walk.ts), so that
+ * damage becomes an error instead of a restart loop. After any other crash, the host checks the file while it is in
+ * use. A file that consists mostly of free pages is rewritten (rewrite.ts).
  */
 
 import { channel } from "node:diagnostics_channel";
@@ -22,7 +22,7 @@ import { verifyLmdbInChildProcess } from "./walk.js";
 /**
  * Announces that an on-disk store was opened. deploy/launcher/start-up.cjs subscribes to this channel, and then sets a
  * V8 flag that limits heap growth. A library must not change the flags of its process, so only the `drumline` command
- * does.
+ * sets the flag.
  */
 const OPENED = channel("drumline:disk-store-opened");
 
@@ -45,7 +45,7 @@ export interface CheckedLmdb {
    * checksums.
    */
   readonly isUnclean: boolean;
-  /** The path to pass to `withReadAhead`. This and the other optional members are absent on a simulated disk. */
+  /** The path to pass to `withReadAhead`. This field and the other optional members are absent on a simulated disk. */
   readonly mappedFile?: string;
   /** The marker that records on disk that the file is in use (use-mark.ts). Pass it to the file's `LmdbWriter`. */
   readonly mark?: InUseMarkerFile;
@@ -65,8 +65,8 @@ export interface CheckedLmdb {
 }
 
 /**
- * Queues the rewrites of files that share a disk. A rewrite whose signal is aborted need not wait, because it copies
- * nothing.
+ * Queues the rewrites of files that share a disk. If a rewrite's signal is aborted, the rewrite need not wait in the
+ * queue, because it copies nothing.
  */
 export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
 
@@ -76,15 +76,15 @@ export interface OpenOptions extends RewriteOptions {
   readonly inTurn?: RewriteQueue | undefined;
   readonly coding?: LmdbEncoding;
   /**
-   * Set it if the caller will run `check` soon whenever `isUnchecked` is true. Without this option, a file that a crash
-   * has left is checked before it is opened.
+   * Set this option if the caller will run `check` soon whenever `isUnchecked` is true. Without this option, a file
+   * that was left by a crash is checked before it is opened.
    */
   readonly checksLater?: boolean;
 }
 
 /**
- * Opens the LMDB in `directory`, and resolves to the result of `read`, which checks the content before anything is
- * written. Rejects with the error of `read`, or with an error of `verifyLmdbInChildProcess`.
+ * Opens the LMDB in `directory`, and resolves to the result of `read`. The `read` callback checks the content before
+ * anything is written. Rejects with the error of `read`, or with an error of `verifyLmdbInChildProcess`.
  */
 export async function openCheckedLmdb<T>(
   directory: string,
@@ -100,7 +100,7 @@ export async function openCheckedLmdb<T>(
   await removeRewriteLeftovers(directory);
   if (isUnclean && bytes > 0) await verifyLmdbInChildProcess(directory);
   // Create the in-use marker now, because even the first reads may crash this process, and the next start must know
-  // that.
+  // about such a crash.
   if (bytes > 0) await mark.create();
   const open = () =>
     openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", noReadAhead: true, ...options.coding });
@@ -146,7 +146,7 @@ export async function openCheckedLmdb<T>(
 
 type CheckTarget = Pick<LiveCheckOptions, "db" | "directory" | "idle">;
 
-/** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive it. */
+/** The checks in progress. The file may be removed or replaced after `close`, so no check may outlive `close`. */
 class Checks {
   /** True if the file was opened unchecked after a crash, and no check has passed since. */
   isDue: boolean;

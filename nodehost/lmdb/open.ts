@@ -1,5 +1,5 @@
 /**
- * Opens an LMDB environment for writing, also on a full disk. LMDB writes to its lock file through a memory map. If
+ * Opens an LMDB environment for writing, even on a full disk. LMDB writes to its lock file through a memory map. If
  * that file is sparse and the disk is full, the process dies of SIGBUS. So the blocks of the lock file are allocated
  * first.
  */

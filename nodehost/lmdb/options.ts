@@ -1,8 +1,10 @@
 /** Options of every LMDB environment. */
 
 /**
- * `overlappingSync: false`: a commit resolves when it is flushed. Until then it is not visible, not even after a crash.
- * `eventTurnBatching: false`: otherwise lmdb creates a promise for each batch that callers cannot reach, so its
+ * With `overlappingSync: false`, a commit resolves when it is flushed. Until then the commit is not visible, not even
+ * after a crash.
+ *
+ * Without `eventTurnBatching: false`, lmdb creates a promise for each batch. Callers cannot reach that promise, so its
  * rejection would be unhandled when the commit fails.
  */
 export function lmdbOptions(directory: string) {

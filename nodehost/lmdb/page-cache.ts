@@ -1,15 +1,18 @@
 /**
- * Estimates whether a host's LMDB files are in the page cache, and loads them in the background while they fit.
+ * Estimates whether a host's LMDB files are in the page cache, and loads them in the background as long as they fit in
+ * memory.
  *
  * The kernel's read-ahead is off, because with data larger than memory it reads hundreds of kilobytes per cold record.
- * Without help, a file would therefore warm up by one page fault per 4 KiB.
+ * Without this module, a file would therefore warm up by one page fault per 4 KiB.
  *
- * Invariant: this only affects speed. It ignores every error, and no byte that it reads reaches a caller.
+ * Invariant: this module affects only speed. It ignores every error, and no byte that it reads reaches a caller.
  */
 import { open, stat } from "node:fs/promises";
 import { availableMemoryBytes } from "../../shared/env/heap.js";
 
-/** Minimum time between two samples of the page fault count, which needs a system call that visits every thread. */
+/**
+ * Minimum time between two samples of the page fault count. Each sample needs a system call that visits every thread.
+ */
 const SAMPLE_MS = 10;
 /**
  * If the previous sample is older than this, the absence of page faults says nothing about the page cache. The files
@@ -118,8 +121,8 @@ export class PageCacheWarmer {
   }
 
   /**
-   * Loads the queued files into the page cache, after updating the sizes of the `measured` files, which may have grown.
-   * It reads only one chunk at a time, to leave disk bandwidth for the log.
+   * Updates the sizes of the `measured` files, which may have grown. Then loads the queued files into the page cache.
+   * Reads only one chunk at a time, to leave disk bandwidth for the log.
    */
   async #load(measured: readonly string[], isReload = false): Promise<void> {
     await Promise.all(measured.map((file) => this.#measure(file).catch(() => {})));

@@ -16,7 +16,7 @@ export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePag
 /** The number at `META.magic` that identifies an LMDB file. */
 export const MAGIC = 0xbeefc0de;
 const PAGE_NUMBER_BYTES = 6;
-/** The greatest B-tree depth that the code which reads LMDB's pages directly will descend to. */
+/** Code that reads LMDB's pages directly descends to at most this B-tree depth. */
 export const DEPTH_MAX = 32;
 
 /** A value that is stored in overflow pages. `first` is the number of its first page. */
@@ -32,7 +32,7 @@ export interface Leaf {
   readonly values: readonly LargeValue[];
 }
 
-/** Returns the valid one of the file's two meta pages, which is the page with the higher transaction id. */
+/** Returns the valid meta page. Of the file's two meta pages, that is the one with the higher transaction id. */
 export function newerMeta(first: Buffer, second: Buffer): Buffer {
   return readUint48At(first, META.transaction) > readUint48At(second, META.transaction) ? first : second;
 }
@@ -48,7 +48,7 @@ export function parseLeafPage(page: Buffer): Leaf {
   return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
 }
 
-/** Returns the number of the child page, in a branch page, whose key range contains `key`. */
+/** Searches a branch page for the child whose key range contains `key`, and returns that child's page number. */
 export function findChild(page: Buffer, key: Buffer): number {
   return readUint48At(page, findNode(page, PAGE.isBranch, key));
 }
@@ -60,8 +60,8 @@ export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefine
 }
 
 /**
- * Returns the offset of the last node whose key is not greater than `key`, or else of the first node. The first node of
- * a branch has no key.
+ * Returns the offset of the last node whose key is not greater than `key`, or the offset of the first node if there is
+ * no such node. The first node of a branch has no key.
  */
 function findNode(page: Buffer, kind: number, key: Buffer): number {
   const nodes = nodesOf(page, kind);

@@ -4,7 +4,7 @@
  */
 import type { RootDatabase } from "lmdb";
 
-/** One file takes at most this many threads of the pool, which the log needs as well. */
+/** One file uses at most this many threads of the thread pool, because the log needs the pool as well. */
 const THREADS_MAX = 4;
 const KEYS_PER_THREAD_MIN = 8;
 

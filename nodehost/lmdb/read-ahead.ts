@@ -4,8 +4,8 @@
  * lmdb cannot move a cursor on another thread. So this module follows the B-tree with ordinary reads. It loads one
  * group of pages (a "window") at a time, and reads the pages of each window in file order.
  *
- * Invariant: this is only a hint. No byte that it reads reaches a caller. On anything unexpected, such as damage or
- * another platform's layout, it stops, and the scan loads its pages through page faults.
+ * Invariant: the read-ahead is only a hint. No byte that it reads reaches a caller. On anything unexpected, such as
+ * damage or another platform's layout, the read-ahead stops, and the scan loads its pages through page faults.
  */
 
 import { type FileHandle, open } from "node:fs/promises";
@@ -38,10 +38,11 @@ class ReadAhead {
   readonly #closed = new AbortController();
   #next: Promise<number> | undefined;
   /**
-   * `#read` is the number of records that have been loaded. `#safe` is the same number without the newest window (group
-   * of pages). A scan that reaches `#safe` waits for the next window.
+   * The number of loaded records, not counting the newest window (group of pages). A scan that reaches `#safe` waits
+   * for the next window.
    */
   #safe = 0;
+  /** The number of records that have been loaded. */
   #read = 0;
 
   /**
@@ -84,9 +85,9 @@ class ReadAhead {
  * Before each further step, it must await `pass` with the number of records that it has read. `file` is undefined on a
  * simulated disk.
  *
- * Each file read of the read-ahead waits for an iteration of the event loop, which on a busy host takes longer than
- * scanning cached pages. So nothing is read ahead until `isNeeded` first returns true. The scan then waits while the
- * read-ahead catches up from the first record.
+ * Each file read of the read-ahead waits for an iteration of the event loop, and on a busy host that wait takes longer
+ * than scanning cached pages. So nothing is read ahead until `isNeeded` first returns true. The scan then waits while
+ * the read-ahead catches up from the first record.
  */
 export async function withReadAhead(
   file: string | undefined,

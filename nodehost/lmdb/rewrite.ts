@@ -24,8 +24,8 @@ const KEYS = { keyEncoding: "binary" } as const;
 /** A rewrite delays the start of the replica, which is not worthwhile if it frees less than this. */
 const GAIN_BYTES_MIN = 1024 * 1024;
 /**
- * The free disk space that a copy needs beyond the size of its records, for the pages that its own commits leave unused
- * in the new file.
+ * The free disk space that a copy needs beyond the size of its records. The margin covers the pages that the copy's own
+ * commits leave unused in the new file.
  */
 const MARGIN_BYTES = 256 * 1024;
 /** Limits of one transaction of the copy. */
@@ -59,7 +59,7 @@ interface Stats {
   readonly entryCount: number;
 }
 
-/** The bytes of all pages, and of those that hold records. */
+/** Returns the size of all pages (`bytes`), and the size of the pages that hold records (`usedBytes`). */
 export function lmdbPageUsage(db: Db): { readonly bytes: number; readonly usedBytes: number } {
   const { pageSize, lastPageNumber, treeBranchPageCount, treeLeafPageCount, overflowPages } = db.getStats() as Stats;
   const used = treeBranchPageCount + treeLeafPageCount + overflowPages;
@@ -83,7 +83,7 @@ function tryPagesOf(db: Db): ReturnType<typeof lmdbPageUsage> | undefined {
   try {
     return lmdbPageUsage(db);
   } catch {
-    // The file is damaged, which its next read reports.
+    // The file is damaged. The next read of the file reports the damage.
     return undefined;
   }
 }
@@ -94,8 +94,8 @@ export function removeRewriteLeftovers(directory: string): Promise<void> {
 }
 
 /**
- * Copies the records of `db` to a new file, which replaces the old file, and closes `db`. If the copy fails, the result
- * has a `problem`. Rejects only if the rename may not be durable.
+ * Copies the records of `db` to a new file, closes `db`, and replaces the old file with the new one. If the copy fails,
+ * the result has a `problem`. Rejects only if the rename may not be durable.
  */
 export async function rewriteLmdb(
   db: Db,
