@@ -1,6 +1,7 @@
 /**
- * Stores the addresses of hosts, learned from handshakes and from the masters' registry. It is durable, so that a
- * restart finds its peers without a master. The highest incarnation wins, so addresses may change.
+ * Stores the addresses of hosts, learned from handshakes and from the masters' registry. The addresses are durable, so
+ * that a restarted host finds its peers without a master. The address of a host's highest incarnation wins, so
+ * addresses may change.
  */
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
@@ -77,7 +78,10 @@ export class DurableAddressBook implements AddressBook {
     this.#writing ??= this.#write();
   }
 
-  /** Writes the file until it has all changes. After a failed write, the next change writes everything again. */
+  /**
+   * Writes the file repeatedly, until it contains all changes. After a failed write, the next change writes everything
+   * again.
+   */
   async #write(): Promise<void> {
     try {
       while (this.#dirty) {

@@ -1,6 +1,6 @@
 /**
- * Stores the progress of the background data check, so that restarts neither repeat nor postpone it. If the file is
- * missing or damaged, the only effect is that a new pass over all replicas begins.
+ * Stores the progress of the background data check, so that restarts neither repeat nor postpone the check. If the file
+ * is missing or damaged, the only effect is that a new pass over all replicas begins.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -14,12 +14,13 @@ const FILE = "data-check.json";
  * means never.
  */
 export interface CheckProgress {
-  /** When the latest round began, and when the latest round that read all data ended. */
+  /** When the latest round began. */
   readonly begunAtMs: number;
+  /** When the latest complete round ended. A round is complete if it has read all data. */
   readonly completedAtMs: number;
   /** The shard with which the current round continues. Null between rounds. */
   readonly nextShardId: ShardId | null;
-  /** Shards whose replicas here were found damaged, or could not be read. */
+  /** Shards whose replicas on this host were found damaged, or could not be read. */
   readonly suspects: readonly ShardId[];
 }
 

@@ -1,6 +1,6 @@
 /**
- * Stops a host whose data directory is removed while it runs. Writes to files that are still open would succeed, but no
- * restart would find them: votes and acknowledgements would be lost silently.
+ * Stops a running host if its data directory is removed. Writes to files that are still open would succeed, but no
+ * restart would find the written data: votes and acknowledgements would be lost silently.
  */
 import * as path from "node:path";
 import type { Env, TimerHandle } from "../../shared/env/env.js";

@@ -3,7 +3,7 @@
  *
  * - The last free bytes of the disk. The host considers the disk full before it uses them.
  * - The file `reserve`, in case another program fills the disk. The host shrinks the file step by step, and releases
- *   its last piece only in order to start.
+ *   the file's last piece only when the host needs that space to start.
  *
  * Invariant: nothing depends on the content of the file or on its existence, so it is never synced.
  */
@@ -21,7 +21,7 @@ import {
 } from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
 
-/** The name of the file in the data directory that occupies space, so that the host can free it on a full disk. */
+/** The name of a file in the data directory. The file occupies space, which the host can free on a full disk. */
 export const RESERVE_FILE = "reserve";
 
 const MIB = 1024 * 1024;
@@ -32,15 +32,18 @@ const START_BYTES = MIB / 2;
 const STARVED_BYTES = 1.5 * MIB;
 /**
  * Writes resume when this much space is free in addition to the reserve. On a nearly full disk the log uses short
- * segment files, and its size goes up and down by less than this value. So the host does not flap between full and not
- * full.
+ * segment files, and the log's size goes up and down by less than this value. So the host does not flap between full
+ * and not full.
  */
 const RESUME_BYTES = 4 * MIB;
 const PIECE_BYTES = 256 * 1024;
 /** An assumed write rate. The disk is polled again before writes at this rate could reach the reserve. */
 const FILL_BYTES_PER_MS = 250_000;
 const POLL_MS = { min: 25, max: 1_000, onReserve: 250 };
-/** How long to wait after writing the file has failed despite apparent free space, as happens under a quota. */
+/**
+ * How long to wait after a failed write of the reserve file, if the disk appeared to have free space. Such failures
+ * happen under a quota.
+ */
 const RETRY_MS = 5_000;
 
 /** Runs the first write of a starting host. If the disk is full, deletes the reserve file to make space for it. */
@@ -142,7 +145,7 @@ export class DiskReserve {
 
   /**
    * Grows the reserve file back to `bytes`, and proves that `margin` more bytes fit by writing them too. Resolves to
-   * false if they do not fit.
+   * false if there is not enough space.
    */
   async #restore(bytes: number, margin: number): Promise<boolean> {
     const { env } = this.#parts;
@@ -166,8 +169,8 @@ export class DiskReserve {
   }
 
   /**
-   * Extends the file. Resolves to false if only a part fits. The bytes are random, so that no file system can compress
-   * them.
+   * Extends the reserve file. Resolves to false if only some of the new bytes fit. The bytes are random, so that no
+   * file system can compress them.
    */
   async #grow(bytes: number): Promise<boolean> {
     if (bytes <= this.#fileBytes) return true;

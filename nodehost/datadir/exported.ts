@@ -37,7 +37,7 @@ export interface ExportDescription {
   readonly exportedAtMs: number;
 }
 
-/** Writes an export. Throws DL_ERR_INVALID_ARGUMENT if `directory` exists, and DL_ERR_DISK_FULL. */
+/** Writes an export. Throws DL_ERR_INVALID_ARGUMENT if `directory` exists. Can also throw DL_ERR_DISK_FULL. */
 export async function writeExport(
   files: Files,
   directory: string,
@@ -80,8 +80,8 @@ async function writeChunks(files: Files, file: string, chunks: AsyncIterable<Uin
 }
 
 /**
- * Reads the description of an export. Throws DL_ERR_INVALID_ARGUMENT if the directory is not an export,
- * DL_ERR_LOGDB_CORRUPT and DL_ERR_VERSION.
+ * Reads the description of an export. Throws DL_ERR_INVALID_ARGUMENT if the directory is not an export. Can also throw
+ * DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
  */
 export async function readExport(files: Files, directory: string): Promise<ExportDescription> {
   const file = path.join(directory, EXPORTED_DESCRIPTION);
@@ -91,7 +91,10 @@ export async function readExport(files: Files, directory: string): Promise<Expor
   return parseExport(new TextDecoder().decode(await readWhole(files, file)), file);
 }
 
-/** Parses the text of export.json. `file` names it in error messages. Throws DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
+/**
+ * Parses the text of export.json. `file` is the file name for error messages. Throws DL_ERR_LOGDB_CORRUPT or
+ * DL_ERR_VERSION.
+ */
 export function parseExport(text: string, file: string): ExportDescription {
   let parsed: unknown;
   try {

@@ -1,6 +1,6 @@
 /**
  * Identity and lock of a data directory. A kernel lock on the file LOCK allows one process at a time; the kernel
- * releases it even if the process is killed.
+ * releases the lock even if the process is killed.
  *
  * Invariant: each start increments the incarnation, and makes it durable before the host sends its first message.
  */
@@ -37,7 +37,10 @@ export interface HostIdentity {
 
 /** The feature levels that are stored in host.json. A level below FIRST_LEVEL_REQUIRING_HOSTS is stored as 0. */
 export interface StoredLevels {
-  /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
+  /**
+   * The directory may hold data of this feature level. Drumline versions that do not support the level refuse to open
+   * the directory.
+   */
   readonly featureLevel: number;
   /** The highest level that the masters have announced. */
   readonly levelInForce: number;
@@ -62,7 +65,7 @@ export interface DirectoryLock {
 
 export const DEFAULT_DEPLOYMENT_ID = 1;
 
-/** Name of the identity file. It is replaced as a whole at each start. DirectoryWatch checks that it still exists. */
+/** Name of the identity file. Each start replaces the whole file. DirectoryWatch checks that the file still exists. */
 export const IDENTITY_FILE_NAME = "host.json";
 
 /**
@@ -80,7 +83,7 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
   }
   try {
     await handle.truncate(0);
-    // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
+    // Write only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
     await handle.appendFile(`${process.pid}\n`);
   } catch (error) {
     // Ignore a full disk: the lock works without the process id, and a host must be able to start on a full disk.
@@ -92,7 +95,10 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
   return { release: () => handle.close() };
 }
 
-/** Describes the lock holder as "process … since …". Version 0.1 stores that text in the file instead of the id. */
+/**
+ * Describes the lock holder as "process … since …". Drumline 0.1 stores that text in the lock file, instead of the
+ * process id.
+ */
 async function holderOf(handle: fs.FileHandle): Promise<string> {
   const text = (await handle.readFile("utf8")).trim();
   if (!/^\d+$/.test(text)) return text;
@@ -137,7 +143,7 @@ export interface ExpectedIdentity {
   readonly deploymentId: number | undefined;
 }
 
-/** Reads or creates the identity, increments the incarnation, and makes it durable. */
+/** Reads or creates the identity, increments its incarnation, and stores the result durably. */
 export async function openIdentity(
   files: Files,
   dataDir: string,
@@ -262,10 +268,11 @@ function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir:
 }
 
 /**
- * Makes btrfs write files in place, as ext4 does. By default it writes changed blocks to new locations, so overwriting
- * existing data can fail on a full disk, which would stop the host. The attribute C of a directory turns this off for
- * new files below it. Only works for an empty directory, because existing files keep their attributes. Failures are
- * ignored; docs/reference/shards.md describes how to check the attribute.
+ * Makes btrfs write files in place, as ext4 does. By default btrfs writes changed blocks to new locations, so
+ * overwriting existing data can fail on a full disk, which would stop the host. A directory's attribute C turns off
+ * this copy-on-write for new files below the directory. Setting the attribute works only for an empty directory,
+ * because existing files keep their attributes. Failures are ignored; docs/reference/shards.md describes how to check
+ * the attribute.
  */
 async function writeInPlace(directory: string): Promise<void> {
   if (process.platform !== "linux" || (await statfs(directory)).type !== BTRFS) return;

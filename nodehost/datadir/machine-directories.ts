@@ -48,7 +48,7 @@ export class StateMachineDirectories {
     return sum;
   }
 
-  /** Removes the directories of removed replicas that a crash has left. Called at start. */
+  /** Removes the directories of removed replicas, if a crash has left those directories behind. Called at start. */
   async removeOrphans(removed: readonly ReplicaKey[]): Promise<void> {
     const names = new Set(await this.#files.list(this.#directory));
     if (names.size === 0) return;

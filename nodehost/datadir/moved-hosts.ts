@@ -18,7 +18,7 @@ const MOVED_MS = 3_000;
  * alive. A connection to a dead process breaks sooner, because the message is not acknowledged in time.
  */
 const ALIVE_MS = 6_000;
-/** Maximum number of new processes that are being checked. If there are more, all checks start again. */
+/** Maximum number of new processes that are checked at the same time. If there are more, all checks start again. */
 const WAITING_MAX = 1_024;
 
 /** The last accepted incarnation, and its address. */
@@ -45,8 +45,8 @@ export class HostMoveVerifier {
   }
 
   /**
-   * Returns normally if the new process is the host itself, which has moved. Throws DL_ERR_SYSTEM_BUSY while that is
-   * uncertain, and DL_ERR_HOST_CLONED if the earlier incarnation is still alive.
+   * Returns normally if the new process is the host itself, which has moved. Throws DL_ERR_SYSTEM_BUSY while the move
+   * is not yet certain, and DL_ERR_HOST_CLONED if the earlier incarnation is still alive.
    */
   check({ hostId, incarnation, raftAddress }: Hello, earlier: EarlierIncarnation): void {
     if (earlier.raftAddress === raftAddress || this.#transport.peerAt === undefined) return;

@@ -1,8 +1,8 @@
 /**
- * Durable knowledge about other hosts. For each data directory (data set): its newest incarnation, and the highest log
- * sequence that it has acknowledged. For each replica: the data set from which it first sent a message. This detects
- * directories that were restored from an older copy, are used by two processes, or replace a lost one. Replicas in such
- * a directory must not vote.
+ * Durable knowledge about other hosts. For each data directory (data set), the register stores the newest incarnation
+ * and the highest log sequence that the data set has acknowledged. For each replica, it stores the data set from which
+ * the replica first sent a message. These records detect directories that were restored from an older copy, are used by
+ * two processes, or replace a lost one. Replicas in such a directory must not vote.
  *
  * Invariant: a peer's incarnation and a replica's data set are durable before their messages are used. The acknowledged
  * sequence may be up to `LIMITS.peerSequenceLagMs` old; docs/reference/guarantees.md describes the consequence. Rows of
@@ -38,9 +38,9 @@ interface Known {
   /** Where this incarnation accepts connections; empty if a Drumline version before 0.2 wrote the row. */
   raftAddress: string;
   /**
-   * Nonce of the peer's previous incarnation, if this process has seen that incarnation as well as the current one. It
-   * classifies a later handshake with an older counter: with this nonce, two processes are running concurrently. With
-   * any other nonce, an old copy of the directory was restored.
+   * Nonce of the peer's previous incarnation, if this process has seen that incarnation as well as the current one. The
+   * nonce is used if a handshake later arrives with an older counter. If that handshake has this nonce, two processes
+   * are running concurrently. If it has any other nonce, an old copy of the directory was restored.
    */
   earlierNonce: string;
   /**
@@ -48,11 +48,9 @@ interface Known {
    * peer that restarts with a shorter log runs on an outdated copy.
    */
   sequence: number;
-  /**
-   * The write in flight that makes `counter` and `nonce` durable. Undefined once it has ended. `saved` then says
-   * whether it succeeded, or failed and must be repeated.
-   */
+  /** The write in flight that makes `counter` and `nonce` durable. Undefined once the write has ended. */
   saving: Promise<void> | undefined;
+  /** After the write `saving` has ended, this says whether it succeeded. A failed write must be repeated. */
   saved: boolean;
 }
 
@@ -98,8 +96,8 @@ export class PeerRegister implements PeerRecordStore {
   /**
    * Checks whether a peer may be accepted. Throws DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_HOST_MISMATCH, DL_ERR_HOST_CLONED
    * or DL_ERR_DATA_STALE. An accepted incarnation becomes the newest one, and its messages may be used once `settled`
-   * returns undefined. `examine` is called before a later incarnation replaces an earlier one, and throws if the
-   * earlier one may still be running.
+   * returns undefined. The callback `examine` is called before a later incarnation replaces an earlier one. It throws
+   * if the earlier one may still be running.
    */
   check(hello: Hello, examine: (earlier: EarlierIncarnation) => void = () => {}): void {
     const { hostId, incarnation, deploymentId, dataSetId } = hello;
@@ -147,8 +145,8 @@ export class PeerRegister implements PeerRecordStore {
   }
 
   /**
-   * Records how far the peer's log is durable. Returns false if a newer incarnation of the peer is known: then its
-   * messages must be ignored.
+   * Records how far the peer's log is durable. Returns false if a newer incarnation of the peer is known. The messages
+   * of the older incarnation `from` must then be ignored.
    */
   acknowledge(from: Hello, sequence: number): boolean {
     const known = this.#hosts.get(from.dataSetId);
@@ -203,8 +201,8 @@ export class PeerRegister implements PeerRecordStore {
   }
 
   /**
-   * Records a refusal permanently, because a restart does not repair an outdated or copied directory. Resolves when
-   * durable.
+   * Records a refusal permanently, because a restart does not repair an outdated or copied directory. Resolves when the
+   * record is durable.
    */
   setRefusal(refusal: DirectoryRefusal): Promise<void> {
     this.#refusal ??= refusal;
@@ -224,8 +222,8 @@ export class PeerRegister implements PeerRecordStore {
   }
 
   /**
-   * True if `twin`, another process with this host's identity, started before this process. This process then runs on
-   * the copy of the data directory.
+   * True if `twin`, another process with this host's identity, started before this process. In that case, it is this
+   * process that runs on the copy of the data directory.
    */
   startedAfter(twin: Hello): boolean {
     return twin.dataSetId === this.#self.dataSetId && twin.incarnation.counter < this.#self.counter;
@@ -306,8 +304,8 @@ export async function throwIfDirectoryRefused(place: Omit<RowFileOptions, "name"
 }
 
 /**
- * Throws unless `hello` can come from a later start of the known data directory on the same disk, and not from a copy
- * of it.
+ * Checks that `hello` can come from a later start of the known data directory on the same disk, rather than from a copy
+ * of that directory. Throws if the check fails.
  */
 function checkLater(hello: Hello, known: Known): void {
   const { hostId, incarnation, recoveredWalSequence } = hello;

@@ -1,12 +1,12 @@
 /**
  * A small durable map from string to string in a single file, for PeerRegister. The whole map is in memory. Each change
- * is appended and synced; changes that arrive during a write go into the next one.
+ * is appended and synced; changes that arrive during a write go into the next write.
  *
  * Each write appends one line: the CRC as 8 hexadecimal digits, a space, and a JSON array of [key, value] pairs, where
  * null removes the key. Invariant: a line is written only when the previous one is durable. So only the last line can
- * be incomplete, and it is dropped. A bad line before a good one is damage (DL_ERR_LOGDB_CORRUPT). The whole file is
- * rewritten in three cases: at open, when most of it is obsolete, and after a failed write. Data appended after a
- * failed write could not be trusted.
+ * be incomplete, and an incomplete last line is dropped. A bad line before a good one is damage (DL_ERR_LOGDB_CORRUPT).
+ * The whole file is rewritten in three cases: at open, when most of it is obsolete, and after a failed write. Data
+ * appended after a failed write could not be trusted.
  */
 import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -35,7 +35,7 @@ export class RowFile {
   #handle: FileHandle | undefined;
   #sizeBytes = 0;
   #rewriteAt = REWRITE_BYTES_MIN;
-  /** Newest value of each key that is not part of a write yet. */
+  /** The changes that are not part of a write yet. Each key maps to its newest value. */
   #pending = new Map<string, string | null>();
   #next: Promise<void> | undefined;
   #writing: Promise<void> = Promise.resolve();
@@ -65,7 +65,7 @@ export class RowFile {
 
   /**
    * Changes `rows` immediately, and resolves when the change is durable. After a rejection (DL_ERR_DISK_FULL,
-   * DL_ERR_STORAGE_FAILED) the change stays in `rows` and is written with the next one.
+   * DL_ERR_STORAGE_FAILED) the change stays in `rows` and is written together with the next change.
    */
   set(key: string, value: string | null): Promise<void> {
     if (value === null) this.#rows.delete(key);
@@ -112,7 +112,9 @@ export class RowFile {
     }
   }
 
-  /** Writes all rows to a new file, including the newest changes. If this fails, the next write repeats them. */
+  /**
+   * Writes all rows, including the newest changes, to a new file. If this fails, the next write repeats those changes.
+   */
   async #rewrite(): Promise<void> {
     const { files, directory, name, crc32 } = this.#options;
     const bytes = Buffer.concat([lineOf(FIRST_LINE, crc32), lineOf([...this.#rows], crc32)]);

@@ -1,7 +1,7 @@
 /**
  * Closes the state machines of stopped replicas. A state machine is closed after its last update, so an update that
- * hangs would keep its replica from ever stopping. Such a state machine is abandoned: the replica stops without it, and
- * it is closed if its update ever ends.
+ * hangs would keep its replica from ever stopping. Such a state machine is abandoned: the replica stops without waiting
+ * for it, and the state machine is closed if its update ever ends.
  *
  * Invariant: the directory of an abandoned on-disk state machine is not opened again, because the update may still
  * write.
@@ -26,7 +26,7 @@ export class AbandonedStateMachines {
 
   /**
    * Closes the replica's state machine, and resolves when it is closed or abandoned. To abandon a state machine means
-   * to stop waiting for its running update. That happens only if the state machine is stalled, or if waiting would
+   * to stop waiting for its running update. A state machine is abandoned only if it is stalled, or if waiting would
    * delay a request of the masters. Otherwise this method waits, because an application that stops a replica itself may
    * rely on a long update being finished.
    */

@@ -3,10 +3,10 @@
  * leaderships away. Raft does not notice such replicas, because they keep sending heartbeats and acknowledging entries.
  * This works without a master.
  *
- * A replica that makes no progress on its committed entries, or often applies late, asks the other voters for their
- * progress, and applying/diagnosis.ts compares the answers. A replica also asks them when its state machine is damaged
- * (applying/damage-case.ts), or when it is not ready to lead (applying/unready-case.ts). Healthy replicas send nothing,
- * and the queries do not wake a quiesced shard.
+ * If a replica makes no progress on its committed entries, or often applies them late, it asks the other voters for
+ * their progress. The answers are compared in applying/diagnosis.ts. A replica also asks the other voters when its
+ * state machine is damaged (applying/damage-case.ts), or when it is not ready to lead (applying/unready-case.ts).
+ * Healthy replicas send nothing, and the queries do not wake a quiesced shard.
  */
 
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
@@ -26,9 +26,9 @@ const POLL_MS = 500;
  */
 const RETRY_TIMEOUTS = 10;
 /**
- * A replica that gave up its leadership for being slow does not offer to take it back for this long, and twice as long
- * after each repetition. Otherwise, if the load of leading is what makes a replica slow, the leadership would keep
- * rotating between the replicas.
+ * After a replica has given up its leadership for being slow, it waits this long before it offers to lead again. The
+ * wait doubles with each repetition. Without the wait, if the load of leading is what makes a replica slow, the
+ * leadership would keep rotating between the replicas.
  */
 const LEADER_BACKOFF_MS = 60_000;
 const LEADER_BACKOFF_MS_MAX = 3_600_000;
@@ -78,8 +78,8 @@ export class ApplyProgressMonitor {
 
   /**
    * Checks the replicas; called on the host's tick. `steps` counts how often the engine has processed any replica.
-   * While `steps` does not change, the host is idle. The scan for further replicas that need watching is then skipped,
-   * unless the host is still starting.
+   * While `steps` does not change, the host is idle. The monitor then does not look for more replicas to watch, unless
+   * the host is still starting.
    */
   tick(nowMs: TimeMs, steps: number): void {
     if (nowMs - this.#polledMs < POLL_MS) return;
@@ -165,8 +165,8 @@ export class ApplyProgressMonitor {
 
   /**
    * True if the replica should let another voter lead: its data is not checked yet after a crash, or its host is still
-   * starting. The second reason applies only to leaders, because a starting host may have thousands of followers, which
-   * would all send queries.
+   * starting. A starting host counts as a reason only for leaders, because such a host may have thousands of followers,
+   * which would all send queries.
    */
   #isUnready({ rsm, raft }: Replica): boolean {
     return rsm.isUnchecked === true || (this.isOpening && raft.role === "leader");

@@ -33,7 +33,10 @@ export class ApplyDelay {
   #meanMs = 0;
   #bucketMs = 0;
   #lastLateDelayMs = 0;
-  /** Set if the timed entry was applied, and later entries were left waiting. These are not timed until the next commit. */
+  /**
+   * Set if the timed entry was applied, and later entries were left waiting. Those later entries are not timed until
+   * the next commit.
+   */
   #leftWaitingMs: TimeMs | undefined;
 
   get isTiming(): boolean {
@@ -50,7 +53,7 @@ export class ApplyDelay {
 
   /**
    * Excludes the time from `fromMs` to `toMs` from the measured delay, because a snapshot blocked the state machine
-   * then.
+   * during that time.
    */
   excuse(fromMs: TimeMs, toMs: TimeMs): void {
     this.#sinceMs += toMs - Math.max(fromMs, this.#sinceMs);
@@ -86,7 +89,7 @@ export class ApplyDelay {
    * Like `delayMs`, but at least the delay of a recent late entry. Other voters compare themselves with this value.
    * Storage that buffers writes alternates between stalls and quick entries, at different moments on each replica. If
    * the averages were compared, a stalled leader would transfer its leadership to an equally slow voter that just
-   * happens to be between two stalls. For the same reason, it includes the wait of entries that are not timed.
+   * happens to be between two stalls. For the same reason, the result includes the wait of entries that are not timed.
    */
   peakDelayMs(nowMs: TimeMs): number {
     const isRecent = nowMs - this.lastLateMs < PEAK_MS + this.#lastLateDelayMs;

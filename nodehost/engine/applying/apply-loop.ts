@@ -1,6 +1,6 @@
 /**
- * Applies committed entries to the state machine: within a time budget per call of `run`, and not while an asynchronous
- * update is in progress. Logs a warning if an update takes very long.
+ * Applies committed entries to the state machine. Each call of `run` has a time budget, and applies nothing while an
+ * asynchronous update is in progress. Logs a warning if an update takes very long.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -8,15 +8,15 @@ import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 import type { ReplicaPorts } from "../common/ports.js";
 
-/** The replica whose entries an `ApplyLoop` applies, and which the loop notifies of its progress. */
+/** The replica whose entries an `ApplyLoop` applies. The loop reports its progress to this replica. */
 export interface ApplyLoopListener {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
-  /** Some entries may have been applied. */
+  /** Called when some entries may have been applied. */
   onApplied(): void;
   /** Called when an asynchronous update, prefetch or snapshot has ended. More entries may then be ready to apply. */
   onMoreToApply(): void;
-  /** Called when a snapshot that has blocked the applying of entries since `fromMs` has ended. */
+  /** Called at the end of a snapshot that kept entries from being applied. The wait began at `fromMs`. */
   onSnapshotWait(fromMs: TimeMs): void;
   onFailed(error: unknown): void;
 }

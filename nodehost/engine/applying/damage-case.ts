@@ -15,11 +15,12 @@ import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 export class DamagedReplicaTracker {
   readonly #openedMs: TimeMs;
   readonly #healthy = new Map<ReplicaId, { readonly mayLead: boolean; readonly atMs: TimeMs }>();
-  /**
-   * This replica's applied index at the last two polls. Other voters are compared with the older value, because a
-   * follower is always a little behind its leader.
-   */
+  /** This replica's applied index at the last poll. */
   #applied: Index;
+  /**
+   * This replica's applied index at the poll before the last one. Other voters are compared with this older value,
+   * because a follower is always a little behind its leader.
+   */
   #appliedBefore: Index;
 
   constructor(applied: Index, nowMs: TimeMs) {

@@ -19,8 +19,8 @@ import { LATE_MS } from "./apply-delay.js";
  */
 export const STALLED_MS = 2_000;
 /**
- * A replica that has committed entries to apply, and makes no progress for this long, is "stuck", unless it counts as
- * stalled because another voter is ahead.
+ * A replica is "stuck" if committed entries wait to be applied and it makes no progress for this long. The exception is
+ * a replica that counts as "stalled" because another voter is ahead.
  */
 const STUCK_MS = 5_000;
 /**
@@ -29,8 +29,8 @@ const STUCK_MS = 5_000;
  */
 const SLOW_FACTOR = 4;
 /**
- * A slow replica counts as recovered once it has applied no entry late for this long. An idle replica gives no
- * evidence, and would otherwise stay slow.
+ * A slow replica counts as recovered once this much time has passed since it last applied an entry late. An idle
+ * replica gives no evidence, and would otherwise stay slow.
  */
 const SLOW_FORGET_MS = 10_000;
 /** Another voter's answer to a progress query counts as evidence for this long. */
@@ -46,7 +46,10 @@ export interface VoterProgress {
 /** Measurements of how well the replica applies its committed entries, taken at one moment. */
 export interface ApplyMeasurements {
   readonly applied: Index;
-  /** Index of the last entry in the running update or prefetch or, if none is running, of the next entry to apply. */
+  /**
+   * Index of the last entry in the running update or prefetch. If neither is running, this is the index of the next
+   * entry to apply.
+   */
   readonly lastIndex: Index;
   /** True if committed entries are waiting to be applied, and a full disk is not the reason. */
   readonly isBehind: boolean;
@@ -73,7 +76,7 @@ export class ApplyDiagnosis {
   #standsSinceMs: TimeMs = 0;
   #overtakenMs: TimeMs | undefined;
   #isSlow = false;
-  /** This replica's delay at the previous `update`, which is when the other voters were last asked for theirs. */
+  /** This replica's delay at the previous `update`, which is when the other voters were last asked for their delays. */
   #askedDelayMs = 0;
   #voters: Map<ReplicaId, VoterProgress & { readonly atMs: TimeMs }> | undefined;
 
@@ -103,7 +106,7 @@ export class ApplyDiagnosis {
 
   /**
    * Returns the voters that would serve clients better than this replica and are willing to lead. If this replica is
-   * stalled and none of the better voters is willing, returns all of them.
+   * stalled and none of the better voters is willing, returns all the better voters.
    */
   successors({ lastIndex, delayMs }: ApplyMeasurements): ReplicaId[] {
     const isBetter = (voter: VoterProgress): boolean =>

@@ -1,6 +1,7 @@
 /**
- * Tracks the voters that should lead instead of a replica that is not ready: its data is not checked yet after a crash,
- * or its host is still starting other replicas, so that no client can reach it.
+ * Tracks the voters that should lead instead of a replica that is not ready. A replica is not ready if its data is not
+ * checked yet after a crash. It is also not ready while its host is still starting other replicas, so that no client
+ * can reach it.
  *
  * Invariant: the replica avoids the leadership only while a voter that is ready has recently answered. After a crash of
  * all hosts there is no such voter, so the election is not delayed.
@@ -12,11 +13,12 @@ import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 export class UnreadyReplicaTracker {
   /** The voters that are willing to lead, with the time of their last answer. */
   readonly #willing = new Map<ReplicaId, TimeMs>();
-  /**
-   * This replica's applied index at the last two polls. Other voters are compared with the older value, because a
-   * follower is always a little behind its leader.
-   */
+  /** This replica's applied index at the last poll. */
   #applied: Index;
+  /**
+   * This replica's applied index at the poll before the last one. Other voters are compared with this older value,
+   * because a follower is always a little behind its leader.
+   */
   #appliedBefore: Index;
 
   constructor(applied: Index) {

@@ -3,9 +3,9 @@
  * measure. The same answer decides about proposals, calls of objects, leader handovers, entries from other leaders, and
  * reports.
  *
- * If several shortages apply, the strictest row decides, and among equally strict rows the first. There is one
- * exception. If another shortage limits objects to deletions, they may delete however long the log is, because deleting
- * is what ends that shortage.
+ * If several shortages apply, the strictest row decides, and among equally strict rows the first row decides. There is
+ * one exception. If another shortage limits objects to deletions, objects may delete regardless of the log's length,
+ * because deleting is what ends that shortage.
  */
 import type { AcceptedWrites, RefusalCause } from "../../../shared/types/capacity.js";
 
@@ -19,14 +19,15 @@ export type WriterKind = "objects" | "others";
  * Whether a leader that is short of disk space transfers its leadership:
  * - "atOnce": it looks for a voter with free space whenever it has something to write, and a replica with this shortage
  *   accepts no leadership transfer.
- * - "paced": the same, but only after a write was refused, and with pauses during which deletions can be committed.
+ * - "paced": like "atOnce", but only after a write was refused, and with pauses during which deletions can be
+ *   committed.
  */
 export type HandoverPolicy = "never" | "atOnce" | "paced";
 
 interface Row extends Record<WriterKind, AcceptedWrites> {
   readonly cause: RefusalCause;
   readonly handover: HandoverPolicy;
-  /** False if entries from a leader on another host are dropped. */
+  /** True if the replica accepts entries from a leader on another host, and false if it drops them. */
   readonly takesEntries: boolean;
 }
 
@@ -45,8 +46,8 @@ export const SHORTAGES = {
   overfillsLog:     row(["log",    "nothing",   "nothing",   "never",  false]),
   // The disk of the log has space only for terms and votes.
   logFull:          row(["disk",   "nothing",   "nothing",   "atOnce", false]),
-  // These two apply if the limit is reached on any member with data, and only to Drumline's own in-memory state
-  // machines.
+  // The next two rows apply if the limit is reached on any member with data. They apply only to Drumline's own
+  // in-memory state machines.
   heapFull:         row(["heap",   "deletions", "deletions", "never",  true]),
   memoryFull:       row(["memory", "deletions", "deletions", "never",  true]),
   // The log has space only for the entries in flight.

@@ -30,8 +30,9 @@ import { SnapshotSpaceGuard } from "./snapshot-space.js";
 import { WriteBudget } from "./write-budget.js";
 
 /**
- * Election timeouts between two attempts to transfer the leadership of a shard that accepts only deletions. A leader
- * accepts no entry during an attempt, so without a pause nothing could be deleted when all disks are full.
+ * The pause, in election timeouts, between two attempts to transfer the leadership of a shard that accepts only
+ * deletions. A leader accepts no entry during an attempt, so without a pause nothing could be deleted when all disks
+ * are full.
  */
 const HANDOVER_PAUSE = 5;
 /**
@@ -169,7 +170,9 @@ export class Capacity {
     return true;
   }
 
-  /** True if `check` and `reserve` would pass any command of this replica, and need not count it. */
+  /**
+   * True if `check` and `reserve` would accept every command of this replica, and would not have to count the command.
+   */
   isUnlimited(replica: HostedReplica): boolean {
     return machineOf(replica)[ONLY_DELETES] === undefined && this.#shortagesOf(replica).length === 0;
   }
@@ -200,8 +203,8 @@ export class Capacity {
   }
 
   /**
-   * Filters out the incoming messages whose entries a replica does not take because of a shortage. Their leaders treat
-   * them as lost, and send them again.
+   * Drops an incoming message if its replica does not accept the message's entries because of a shortage. The sending
+   * leaders treat such messages as lost, and send them again.
    */
   admit(messages: readonly WireMessage[]): readonly WireMessage[] {
     const { wal, replicas } = this.#parts;
@@ -212,7 +215,9 @@ export class Capacity {
     });
   }
 
-  /** Lists the replica's current shortages. Runs for every proposal, so it allocates nothing while there is none. */
+  /**
+   * Lists the replica's current shortages. Runs for every proposal, so it allocates nothing while there is no shortage.
+   */
   #shortagesOf(replica: HostedReplica): readonly Shortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
