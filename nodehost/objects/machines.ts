@@ -6,8 +6,8 @@ import { ObjectMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
 
 /**
- * Creates the state machines of one app. This interface hides their classes. Exposing them would make the package's
- * type declarations depend on those of lmdb, which do not compile.
+ * Creates the state machines of one app. This interface hides their classes. Exposing the classes would make the
+ * package's type declarations depend on lmdb's declarations, which do not compile.
  */
 export interface StateMachineFactories {
   inMemory(replicaId: number): ConcurrentStateMachine;
@@ -34,8 +34,8 @@ export function createStateMachineFactories(
 }
 
 /**
- * Returns a `RewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because importing it
- * would also pull in lmdb's types.
+ * Returns a `RewriteQueue`, which runs file rewrites one after the other. The type is spelled out, because importing
+ * `RewriteQueue` would also pull in lmdb's types.
  */
 export function createRewriteQueue(): <T>(rewrite: () => Promise<T>, signal?: AbortSignal) => Promise<T> {
   let last: Promise<unknown> = Promise.resolve();

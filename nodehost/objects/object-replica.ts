@@ -34,8 +34,8 @@ import { Scheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
 function partsOf(replica: ReplicaPort, application: Application, marker: CrashMarker | undefined) {
-  // The election decides whether this replica is the runner. The clock gives the time for the work that it commits:
-  // commands, tasks and effects.
+  // The election decides whether this replica is the runner. The clock gives the time for the work that the runner
+  // commits: commands, tasks and effects.
   const election = new RunnerElection(replica);
   const clock = new ShardClock(replica, election);
   const running = { ...replica, time: () => clock.now() };
@@ -166,14 +166,16 @@ export class ObjectReplica {
   }
 
   /**
-   * Returns the reason why the outbox would not drain soon if the shard were frozen for a split, or undefined if it
-   * would. See `OutboxSender.backlog`.
+   * Checks whether the outbox would drain soon if the shard were frozen for a split. Returns undefined if so, and
+   * otherwise the reason why not. See `OutboxSender.backlog`.
    */
   backlog(): string | undefined {
     return this.#parts.courier.backlog();
   }
 
-  /** Returns the counts of the methods that have run on this replica since the last call, and resets them. */
+  /**
+   * Returns the counts of the methods that have run on this replica since the last `takeRuns`, and resets the counts.
+   */
   takeRuns(): MethodRunCounts {
     return this.#parts.counters.take();
   }
@@ -189,8 +191,8 @@ export class ObjectReplica {
   }
 
   /**
-   * Before a planned stop, withdraws this replica's announcement of its object type versions, if it is the last replica
-   * with the old versions. See `RunnerElection.withdraw`.
+   * Before a planned stop, withdraws this replica's announcement of its object type versions. It does so if this
+   * replica is the last one with the old versions. See `RunnerElection.withdraw`.
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#parts.election.withdraw(effects);

@@ -1,8 +1,8 @@
 /**
  * Reads an HTTP request as the call of an object.
  *
- * Invariant: a request that cannot be taken as it is written is refused. No part that may be meant as an argument is
- * ignored or altered, because the call would run with defaults or with other values.
+ * Invariant: a request is refused unless it can be used exactly as written. If a part of the request may be meant as an
+ * argument, that part is never ignored or altered, because the call would then run with defaults or with other values.
  */
 
 import type { IncomingMessage } from "node:http";
@@ -38,7 +38,7 @@ export interface HttpCall extends Message {
 
 /** The parts of a request's URL. */
 export interface Target {
-  /** The name that the client asked for, with its port. */
+  /** The host name that the client asked for, with its port. */
   readonly host: string;
   readonly path: string;
   readonly search: string;
@@ -53,7 +53,7 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
   // Percent-encode the non-ASCII bytes. Some clients send UTF-8 without doing so, and Node gives each such byte as one
   // character.
   const ascii = url.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
-  // Proxies send a whole URL, whose host takes the place of the header (RFC 9112, 3.2.2).
+  // Proxies send a whole URL, whose host takes the place of the `Host` header (RFC 9112, 3.2.2).
   const [, host = headers.host ?? "", path = "", search = ""] =
     /^(?:https?:\/\/([^/?]*))?([^?]*)\??(.*)/is.exec(ascii) ?? [];
   return { host, path, search };
@@ -61,7 +61,7 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
 
 /**
  * Reads and validates a request as a call. `onBytes` lets the caller track the buffered bytes: it is called with the
- * size of each buffered part of the body, and at the end with the negated total, which releases them.
+ * size of each buffered part of the body, and at the end with the negated total, which releases those bytes.
  */
 export async function readCall(
   request: IncomingMessage,
@@ -116,8 +116,8 @@ function unescaped(segment: string): string {
 }
 
 /**
- * Returns the value of the URL parameter `args`, and the names of the other parameters, about which the caller is
- * warned. Names that begin with _ need no warning, and are left out.
+ * Returns the value of the URL parameter `args`, and the names of the other parameters. The caller is warned about
+ * those other parameters. Names that begin with _ need no warning, and are left out.
  */
 function parametersOf(search: string): { readonly inUrl: string; readonly ignored: readonly string[] } {
   if (search === "") return { inUrl: "", ignored: [] };
@@ -135,7 +135,7 @@ function parametersOf(search: string): { readonly inUrl: string; readonly ignore
 
 /**
  * Accepts only JSON, which protects against CSRF. A browser posts forms and plain text to another origin without a CORS
- * preflight, but not JSON.
+ * preflight, but needs a preflight for JSON.
  */
 function checkType({ headers }: IncomingMessage): void {
   const { "content-type": type = "missing", "content-encoding": packing = "" } = headers;

@@ -3,7 +3,7 @@
  * with an answer that the client does not read.
  *
  * Invariant: at a limit, the connection that has waited longest is closed, and no new one is refused. So clients that
- * stall cannot keep others out. A connection with a call or watch in progress is closed only for the bytes it holds.
+ * stall cannot keep others out. A connection with a call or watch in progress is closed only to enforce the byte limit.
  */
 import type { Env } from "../../../shared/env/env.js";
 import { oncePerMinute } from "../../../shared/env/line-budget.js";
@@ -27,11 +27,9 @@ export class WaitingConnections {
   readonly #mayLog: (kind: string) => boolean;
   /** The number of calls in progress on each open connection. A client can pipeline several requests. */
   readonly #calls = new Map<Connection, number>();
-  /**
-   * `#waiting` has the connections on which the server waits for the client. `#held` has, for each connection, the
-   * bytes of incomplete bodies and unread answers. Both are ordered by when each connection began to wait.
-   */
+  /** The connections on which the server waits for the client, ordered by when each began to wait. */
   readonly #waiting = new Set<Connection>();
+  /** Each connection's bytes of incomplete bodies and unread answers, ordered by when the connection began to wait. */
   readonly #held = new Map<Connection, number>();
   #bytes = 0;
 

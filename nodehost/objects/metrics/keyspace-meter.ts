@@ -1,6 +1,6 @@
 /**
- * Adds up what the replicas of a host have counted, by keyspace: for the host's reports, and for its metrics. It does
- * no work until a report or the metrics are requested.
+ * Adds up the counts of a host's replicas by keyspace, for the host's reports and metrics. It does no work until a
+ * report or the metrics are requested.
  *
  * Invariant: whatever the application does, each table has at most `OBJECT_ROWS_MAX` rows, and one more per keyspace.
  */
@@ -33,7 +33,7 @@ export interface Measured {
 export interface MeterOptions {
   readonly now: () => number;
   readonly replicas: () => Iterable<Measured>;
-  /** "" for a shard without a keyspace; undefined while that is not known. */
+  /** Returns the shard's keyspace: "" if the shard has none, and undefined while the keyspace is not known. */
   readonly keyspaceOf: (shardId: ShardId) => string | undefined;
   readonly showsKeys: boolean;
 }
@@ -64,7 +64,7 @@ export interface LeaderShardTotals {
   aheadMs: Peak;
   frozen: number;
   frozenMs: number;
-  /** The total size of the change logs, and the shortest time that one of them reaches back. */
+  /** The total size of the change logs, and how far back in time the shortest log reaches. */
   changeLog?: ObjectShardStats["changeLog"];
   readonly budgets: Record<ShardBudget, Peak>;
 }
@@ -76,7 +76,7 @@ export interface Measurement {
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
   readonly givenUp: readonly Row<{ count: number }>[];
-  /** The counts of method runs since the host started, or since it got its first replica of the keyspace. */
+  /** The counts of method runs since the host started, or since the host got its first replica of the keyspace. */
   readonly runs: readonly Row<TimedRuns>[];
 }
 
@@ -100,8 +100,8 @@ export class KeyspaceMeter {
   readonly #options: MeterOptions;
   readonly #totals = new Tables(emptyTimedRuns);
   /**
-   * Each replica's last known keyspace, so that the last method runs on it are still counted after a split has removed
-   * it from the keyspace.
+   * Each replica's last known keyspace. With it, the replica's final runs are still counted after a split has removed
+   * the replica from the keyspace.
    */
   readonly #lastKeyspaces = new WeakMap<Measured, string>();
   #slices: Slice[] = [];
@@ -121,8 +121,8 @@ export class KeyspaceMeter {
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
       const present = this.#options.keyspaceOf(replica.shardId);
-      // During a split, a child that has not joined the keyspace yet has no key slots, and neither has the parent after
-      // the children have joined. Do not count the objects of such a shard, because other shards count them.
+      // In a split, a child has no key slots until it joins the keyspace, and the parent has none after the children
+      // have joined. Do not count the objects of such a shard, because other shards count them.
       const hasNoSlots = present === "" && replica.takesCalls === false;
       const keyspace = hasNoSlots ? this.#lastKeyspaces.get(replica) : present;
       // The replica keeps its counts until its keyspace is known.

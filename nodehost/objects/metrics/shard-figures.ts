@@ -21,11 +21,9 @@ export interface ObjectShardStats {
   /** Number of objects, by type. */
   readonly objects: ReadonlyMap<string, number>;
   readonly rows: number;
-  /**
-   * `unfilled` counts the objects that an index build has not reached yet. `leftOut` counts the objects whose index
-   * value could not be computed.
-   */
+  /** The number of objects that an index build has not reached yet. */
   readonly unfilled: number;
+  /** The number of objects whose index value could not be computed. */
   readonly leftOut: number;
   /** Objects that are refused because a newer version wrote them. */
   readonly newer: number;
@@ -34,8 +32,9 @@ export interface ObjectShardStats {
   readonly alarms: number;
   readonly messages: number;
   readonly timers: number;
-  /** Effects that have not finished, and the attempts that run on this host. */
+  /** The number of effects that have not finished. */
   readonly effects: number;
+  /** The number of effect attempts that run on this host. */
   readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /**
@@ -50,11 +49,13 @@ export interface ObjectShardStats {
    * shard's time cannot go back (shard-clock.ts).
    */
   readonly aheadMs: number;
-  /** How long a split has kept the shard from taking calls; undefined if it takes them. */
+  /** How long a split has kept the shard from taking calls; undefined if the shard takes calls. */
   readonly frozenMs: number | undefined;
-  /** The size of the change log, and how far it reaches back; undefined while it is off. */
+  /** The size of the change log, and how far it reaches back; undefined while the change log is off. */
   readonly changeLog?: { readonly bytes: number; readonly reachMs: number } | undefined;
-  /** The used share of each memory budget, such as that for stored answers. At 1 the shard begins to refuse work. */
+  /**
+   * The used share of each memory budget, such as the budget for stored answers. At 1 the shard begins to refuse work.
+   */
   readonly budgets: Readonly<Record<ShardBudget, number>>;
 }
 
@@ -73,7 +74,7 @@ const OVERDUE_MS = 1_000;
 export class ShardGauge {
   readonly #replica: ReplicaPort;
   readonly #workers: Workers;
-  /** The time on the host's monotonic clock since which every measurement has found overdue tasks. */
+  /** Since this time, every measurement has found overdue tasks. The time is from the host's monotonic clock. */
   #overdueSinceMs: number | undefined;
 
   constructor(replica: ReplicaPort, workers: Workers) {
@@ -82,8 +83,8 @@ export class ShardGauge {
   }
 
   /**
-   * Returns the shard's metrics, or undefined if this replica is not the leader, so that the sum over all hosts counts
-   * each shard once.
+   * Returns the shard's metrics, or undefined if this replica is not the leader. That way, the sum over all hosts
+   * counts each shard once.
    */
   measure(): ObjectShardStats | undefined {
     if (!this.#leads()) {
@@ -111,8 +112,8 @@ export class ShardGauge {
       timers: machine.data.timers.count + tasks.timers,
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
-      // A restored keyspace starts paused, and runs no tasks. So omit the tasks that had failed before its backup,
-      // which would otherwise raise an alert.
+      // A restored keyspace starts paused, and runs no tasks. So omit the tasks that had failed before the backup.
+      // Those tasks would otherwise raise an alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: taskDisplayName(name), count: all.size, stopped };
       }),
@@ -152,9 +153,9 @@ export class ShardGauge {
   }
 
   /**
-   * Returns how long the oldest task has been overdue. Its due time alone would exaggerate that: an alarm may be set in
-   * the past, and a message gets the time of its shard's last command. So the result is capped at how long this replica
-   * has been seeing overdue tasks.
+   * Returns how long the oldest task has been overdue. The task's due time alone would exaggerate the delay: an alarm
+   * may be set in the past, and a message gets the time of its shard's last command. So the result is capped at how
+   * long this replica has been seeing overdue tasks.
    */
   #waitingMs(): number {
     const { machine, env } = this.#replica;

@@ -65,8 +65,8 @@ const NOTHING = new Uint8Array(0);
 const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 /**
- * A query gets copies of the state's Maps, Sets and byte arrays. Checking whether it changed these copies costs as much
- * as making them, so only one in this many runs of a query is checked.
+ * A query gets copies of the state's Maps, Sets and byte arrays. Checking whether the query changed these copies costs
+ * as much as making them. So each query is checked only once in this many runs.
  */
 const QUERIES_PER_CHECK = 100;
 
@@ -175,7 +175,7 @@ export class Application {
 
   /**
    * Runs a method on an object, and returns its answer and changes. `sendBlockReason` is asked when the method sends a
-   * message. If the message cannot be sent right now, it returns the reason.
+   * message. If the message cannot be sent right now, `sendBlockReason` returns the reason.
    */
   run(
     method: Method,
@@ -186,7 +186,7 @@ export class Application {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
-    // A query's answer may use the newest formats, whatever the shard's feature level, because it is not stored. This
+    // A query's answer is not stored, so it may use the newest formats, whatever the shard's feature level. This
     // matters for a new shard, which answers queries before it has raised its feature level.
     const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
     const result = unchangedRunResult(NO_ANSWER);
@@ -286,7 +286,10 @@ export class Application {
     }
   }
 
-  /** Converts a row of an older version for `follow`, with its collection's `migrate`. Throws DL_ERR_COMMAND_FAILED. */
+  /**
+   * Converts a row of an older version, using its collection's `migrate`. This is for `follow`. Throws
+   * DL_ERR_COMMAND_FAILED.
+   */
   migratedRow(definition: ObjectDefinition, { key, collection }: FollowedCollection, row: OlderRow): Uint8Array {
     const what = `${definition.name}.${collection}.migrate`;
     this.#options.watchdog?.begin(what);
@@ -373,8 +376,8 @@ export class Application {
   }
 
   /**
-   * Logs an exception of the application, and returns what the caller may see: an error id, and with `showErrors` the
-   * text.
+   * Logs an exception of the application, and returns what the caller may see: an error id, plus the exception's text
+   * if `showErrors` is set.
    */
   #logged(error: unknown, what: string, key: string, logs = true): string {
     const errorId = this.#env.random.hex(4);
@@ -415,7 +418,10 @@ export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: 
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
 
-/** The encoded value of a state in one index, or "" if it has none. Throws what the application throws. */
+/**
+ * Computes a state's encoded value for one index, or "" if the state has no value in that index. Throws what the
+ * application throws.
+ */
 export function indexValueOf(definition: ObjectDefinition, name: string, state: StateContainer): string {
   const what = `the value of index ${definition.name}.${name}`;
   const draft = new Draft(state, false, "an index function");
@@ -445,10 +451,10 @@ function inheritedKeys(): readonly string[] {
 }
 
 /**
- * Removes the properties that were added to `Object.prototype`, and returns the name of one. This undoes prototype
- * pollution: a key supplied by a caller can reach the prototype through an object in a Map, or through `constructor`.
- * That can happen even if the application made a dictionary (an object without a prototype), because version 0.2 stored
- * dictionaries with a prototype.
+ * Removes the properties that were added to `Object.prototype`, and returns the name of one of them. This undoes
+ * prototype pollution: a key supplied by a caller can reach the prototype through an object in a Map, or through
+ * `constructor`. That can happen even if the application made a dictionary (an object without a prototype), because
+ * version 0.2 stored dictionaries with a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;
@@ -466,8 +472,8 @@ function requireSync(value: unknown, what: string): unknown {
 }
 
 /**
- * Returns an error message if a newer version of the type than this host's has built the shard's indexes. This can
- * happen only below feature level 4.
+ * Returns an error message if the shard's indexes were built by a newer version of the type than this host has. This
+ * can happen only below feature level 4.
  */
 export function indexVersionBlockReason(
   { data }: ShardMachine,

@@ -30,7 +30,7 @@ export class BackgroundJob {
     this.#job = job;
   }
 
-  /** Runs the job soon, or after its current run or backoff. */
+  /** Runs the job soon. If the job is running or in a backoff, the next run waits until that has ended. */
   wake(): void {
     if (this.#state === "running") this.#state = "woken";
     if (this.#state !== "idle") return;

@@ -1,8 +1,8 @@
 /**
- * Backpressure between objects. Messages that have failed, and messages whose command waits for capacity to send, do
- * not count against the budget of a shard's inbox, so that they block no other object. To bound their memory, the shard
- * "closes" the objects that have most of them, by listing those objects in each delivery receipt. On the sending
- * shards, a call that sends to such an object then fails, and a task that does so waits.
+ * Backpressure between objects. Two kinds of messages do not count against the budget of a shard's inbox, so that they
+ * block no other object: messages that have failed, and messages whose command waits for capacity to send. To bound the
+ * memory of these messages, the shard "closes" the objects that have most of them, by listing those objects in each
+ * delivery receipt. On the sending shards, a call then fails if it sends to a closed object, and a task waits.
  *
  * Invariant: a task never fails for lack of capacity. It waits, and the later tasks of its object wait behind it.
  */
@@ -13,18 +13,16 @@ import { isMessage, objectIdOf, type Task, taskSizeBytes } from "../state/task-s
 
 /**
  * The kinds of work that send messages, in the order in which backpressure stops them. Backpressure "closes" an object
- * that has too many messages, so that it accepts no new ones. Two kinds may always send to a closed object:
+ * that has too many messages, so that it accepts no new ones. Two kinds of work may always send to a closed object:
  * - A parked task, which is a message that has failed before. Otherwise two failed objects that send to each other
  *   would never drain.
  * - A reply, because its receiver is waiting for it.
  */
 export const SenderKind = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
-/**
- * At most `CLOSED_OBJECTS_MAX` single objects are closed to new messages: those with the largest backlogs, provided
- * that each uses at least `OBJECT_SHARE` of the budget.
- */
+/** At most this many objects are closed individually to new messages. Those with the largest backlogs are chosen. */
 const CLOSED_OBJECTS_MAX = 16;
+/** An object is closed individually only if its backlog uses at least this fraction of the budget. */
 const OBJECT_SHARE = 1 / 128;
 /**
  * A whole type is closed to new messages if its remaining objects together use more than this fraction of the budget.
@@ -44,7 +42,7 @@ export function senderKindOf(task: Task, sentBytes: number): number {
 
 /**
  * Picks the objects and types that receive the largest share of `messages`, so that they can be closed to new messages.
- * `stops` is the highest `SenderKind` that they then refuse.
+ * `stops` is the highest `SenderKind` that these targets then refuse.
  */
 export function pickOverloadedTargets(
   messages: Iterable<Message>,
@@ -69,7 +67,9 @@ export function pickOverloadedTargets(
   ];
 }
 
-/** Returns the reason why the target object accepts no messages from this `SenderKind`, or undefined if it does. */
+/**
+ * Returns the reason why the target object refuses messages from this `SenderKind`, or undefined if it accepts them.
+ */
 export function overloadedTargetReason(
   closed: readonly BackpressureTarget[],
   { type, key }: Pick<Message, "type" | "key">,
@@ -84,7 +84,7 @@ export function overloadedTargetReason(
 /** A callback that returns the reason why a task must wait, or undefined once it can run. */
 export type Backpressure = () => string | undefined;
 
-/** The tasks that wait for capacity to send, by object. Only the runner has any. */
+/** The tasks that wait for capacity to send, by object. Only the runner has such tasks. */
 export class BlockedTasks {
   readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: Backpressure }>();
   #bytes = 0;

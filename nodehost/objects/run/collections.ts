@@ -59,7 +59,7 @@ class OpenCollection implements Collection {
   readonly #owner: CollectionRunContext;
   /**
    * The collection's last key before the current command or query began. Set only if `warnings` checks for rows that
-   * are inserted below that key, which `follow` would miss.
+   * are inserted below that key. `follow` would miss such rows.
    */
   readonly #last: number | undefined;
 

@@ -1,6 +1,6 @@
 /**
- * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
- * left.
+ * Collects consecutive commands and tasks of one object into one outcome. Each command or task runs on the state that
+ * its predecessor left.
  */
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -54,7 +54,7 @@ import type { MethodTarget, RunResult } from "./method.js";
 import { taskPauseMs } from "./retry-delays.js";
 import { RowDraft } from "./row-draft.js";
 
-/** Approximate size of a call in an entry, besides its answer. */
+/** Approximate size of a call in a log entry, excluding its answer. */
 const CALL_BYTES = 100;
 const NO_STATE: StateContainer = [];
 
@@ -117,8 +117,8 @@ export class CommandBatch implements MethodTarget {
   }
 
   /**
-   * The object's incarnation as the next command sees it; 0 if no applied entry has assigned one. The incarnation is an
-   * id that changes if the object is removed and created again (stored-object.ts).
+   * The object's incarnation as the next command sees it; 0 if no applied entry has assigned an incarnation. The
+   * incarnation is an id that changes if the object is removed and created again (stored-object.ts).
    */
   get incarnation(): number {
     return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
@@ -178,8 +178,8 @@ export class CommandBatch implements MethodTarget {
   }
 
   /**
-   * True if a run that has not been passed to `keep` yet is allowed on a full disk: it changes nothing, or it deletes
-   * data and adds very little (deletions.ts).
+   * True if the run is allowed on a full disk: it changes nothing, or it deletes data and adds very little
+   * (deletions.ts). Call this before passing the run to `keep`.
    */
   onlyDeletes(result: RunResult): boolean {
     const exists = this.stored !== undefined && !this.#wasRemoved;
@@ -187,7 +187,8 @@ export class CommandBatch implements MethodTarget {
   }
 
   /**
-   * Records the changes of a run and returns its answer, which is a failure if the state or outcome would be too big.
+   * Records the changes of a run and returns the run's answer. Returns a failure instead if the state or outcome would
+   * be too big.
    */
   keep(result: RunResult): Answer {
     const { answer, removed, alarmMs, sent, sentBytes, taskChanges } = result;
@@ -211,7 +212,7 @@ export class CommandBatch implements MethodTarget {
     }
     if (sent !== undefined) for (const message of sent) this.#sent = pushOrCreate(this.#sent, message);
     // Turn asks (messages that expect a reply) into plain messages. The object may be created again in this outcome,
-    // and must not get the replies of the removed one.
+    // and must not get replies that are meant for the removed object.
     if (removed)
       this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.provenance) : one));
     this.#bytes += sentBytes;
@@ -286,7 +287,7 @@ export class CommandBatch implements MethodTarget {
       if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLargeMessage(`a command of ${this.#type}`));
       this.#rows?.commit();
     }
-    // Only the index values of the last command are written, so they replace the earlier ones in the size.
+    // Only the index values of the last command are written, so their size replaces the size of the earlier values.
     this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
     this.#indexed = indexed;
     this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
@@ -318,14 +319,14 @@ export interface TaskRunDeps {
   readonly crashGuard: Pick<CrashGuard, "blockReason" | "begin">;
 }
 
-/** True if the method has failed, that is, neither returned nor thrown a `Refusal`. */
+/** True if the method has failed. Returning a value or throwing a `Refusal` does not count as failing. */
 export function hasFailed({ kind }: Answer): boolean {
   return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
 /**
- * Runs a task in the batch, and replies if it is an ask (a message that expects a reply). If the task must wait for
- * capacity, nothing is recorded, and the result is a `Backpressure` callback instead of an answer.
+ * Runs a task in the batch, and replies if the task is an ask (a message that expects a reply). If the task must wait
+ * for capacity, nothing is recorded, and the result is a `Backpressure` callback instead of an answer.
  */
 export function runTask(
   task: Task,
@@ -381,7 +382,7 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
  * True if the task delivers an effect's result, and that result may be discarded if the module has no handler for it.
  * There are two cases:
  * - The module defines the effect. Its handlers `done` and `failed` are optional.
- * - An operator has dropped the effect. It must not fail again then, even if the module no longer defines it.
+ * - An operator has dropped the effect. The effect must not fail again then, even if the module no longer defines it.
  */
 export function isDiscardableResult(task: Task, definition: ObjectDefinition | undefined): boolean {
   if (task.kind !== TaskKind.Result) return false;
