@@ -9,7 +9,10 @@ import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 
-/** The sizes of the test writes. They match the smallest frame that the log writes, and a frame under load. */
+/**
+ * The sizes of the test writes. The smaller size matches the log's smallest frame, and the larger size matches a frame
+ * under load.
+ */
 const SIZES_BYTES = [8 * 1024, 64 * 1024] as const;
 const FILE_BYTES = 16 * 1024 * 1024;
 const ZERO_CHUNK_BYTES = 1024 * 1024;
@@ -28,7 +31,9 @@ export interface CheckDiskOptions {
   readonly env?: Env;
 }
 
-/** The latency and throughput of a series of durable writes, which have the same size and run one after the other. */
+/**
+ * The latency and throughput of a series of durable writes. The writes have the same size and run one after the other.
+ */
 export interface DiskMeasurement {
   readonly writeBytes: number;
   readonly writes: number;
@@ -56,7 +61,7 @@ export interface CheckDiskReport {
 
 /**
  * Measures the latency of durable writes in a directory. Rejects with DL_ERR_INVALID_ARGUMENT if the directory does not
- * exist, and with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED.
+ * exist. May also reject with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED.
  */
 export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskReport> {
   const { directory, forMs = 4_000, progress = () => {} } = options;

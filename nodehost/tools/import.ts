@@ -1,8 +1,8 @@
 /**
- * Creates a replica from an exported snapshot in the directory of a stopped host. Use it if a shard was lost entirely,
- * or has lost its quorum and too much of its log. Run it for each host of the new membership, always with the same
- * members, then start the hosts. nodehost/api/import-replica.ts explains the steps, and why the replica ids must be
- * new.
+ * Creates a replica from an exported snapshot in the directory of a stopped host. Use this tool if a shard was lost
+ * entirely, or has lost both its quorum and too much of its log. Run the tool for each host of the new membership,
+ * always with the same members, then start the hosts. nodehost/api/import-replica.ts explains the steps, and why the
+ * replica ids must be new.
  */
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
@@ -60,8 +60,8 @@ async function importFrom(options: ImportOptions): Promise<ImportReport> {
 }
 
 /**
- * Reads the exported snapshot in the directory `from`, and returns all replica ids that its shard had used before the
- * export. New members must have other ids.
+ * Reads the exported snapshot in the directory `from`, and returns all replica ids that the shard had used before the
+ * export. New members must not reuse these ids.
  */
 export async function exportedIds(from: string): Promise<ReadonlySet<ReplicaId>> {
   const files = createRealFiles();

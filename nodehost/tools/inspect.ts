@@ -1,7 +1,8 @@
 /**
- * Reads a data directory without changing it, even if it is damaged. It reports the identity, the log segments, and the
- * snapshot files with their checksums. For every replica it reports the term, vote, commit index, last entry,
- * membership and damage. Unreadable parts are reported as problems beside the rest.
+ * Reads a data directory without changing it, even if the directory is damaged. The report contains the identity, the
+ * log segments, and the snapshot files with their checksums. For every replica, the report contains the term, vote,
+ * commit index, last entry, membership and damage. Unreadable parts are reported as problems, together with the parts
+ * that could be read.
  */
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { errorText, OpError } from "../../shared/errors.js";
@@ -27,7 +28,10 @@ export interface InspectedReplica {
   readonly commit: Index;
   readonly first: Index;
   readonly last: Index;
-  /** Membership of the newest snapshot, or the initial one. Config changes in the log are not applied to it. */
+  /**
+   * Membership of the newest snapshot, or the initial membership if there is no snapshot. It does not reflect config
+   * changes in the log.
+   */
   readonly membership: Membership;
   readonly snapshotIndex: Index;
   /** State of the newest snapshot's file: "ok", "none", or what is wrong with it. */
@@ -42,12 +46,12 @@ export interface Inspection {
   readonly hostId: string;
   readonly deploymentId: number;
   readonly dataSetId: string;
-  /** Number of starts so far. */
+  /** How many times the host has started so far. */
   readonly starts: number;
   /** The state of the log; undefined if it is unreadable, see `problems`. */
   readonly log: InspectedLog | undefined;
   readonly replicas: readonly InspectedReplica[];
-  /** Descriptions of all problems. Empty if a start would find nothing wrong. */
+  /** Descriptions of all problems. Empty if the host would find nothing wrong when it starts. */
   readonly problems: readonly string[];
 }
 
@@ -151,8 +155,8 @@ async function inspectReplica(
 }
 
 /**
- * Reads the whole snapshot file, and verifies its header and checksums. Returns "ok", the text of the error, or "none"
- * for a witness, which has no file.
+ * Reads the whole snapshot file, and verifies its header and checksums. Returns "ok" or the error's text. For a
+ * witness, which has no file, returns "none".
  */
 export async function checkSnapshot(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
   if (isWitnessSnapshot(meta)) return "none";

@@ -1,6 +1,7 @@
 /**
  * Opens the data directory of a stopped host for the tools in this folder: lock, identity, log and snapshots. The log
- * is recovered as at every start, which removes a torn write. No replica runs, and nothing is sent.
+ * is recovered as it is whenever the host starts. This recovery removes a torn write. No replica runs, and nothing is
+ * sent.
  */
 import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -13,7 +14,10 @@ import { type CheckpointStoreFactory, lmdbCheckpointFactory, openWalLogDb, type 
 import type { RecoveredReplica } from "../logdb/port.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 
-/** The options that say where a stopped host's data is (`DataPlace`). The fields that are added here are for tests. */
+/**
+ * The options that say where a stopped host's data is (`DataPlace`). The fields that this interface adds to `DataPlace`
+ * are for tests.
+ */
 export interface DataOptions extends DataPlace {
   readonly env?: Env;
   readonly files?: Files;
@@ -32,8 +36,8 @@ export interface OpenDataDirectory {
 }
 
 /**
- * Runs a tool, and converts disk errors to OpErrors. Their outcome is "unknown", because the tool may have done its
- * work.
+ * Runs a tool, and converts disk errors to OpErrors. These errors have the outcome "unknown", because the tool may have
+ * done its work.
  */
 export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T>): Promise<T> {
   try {
@@ -45,7 +49,7 @@ export async function withTypedDiskErrors<T>(what: string, work: () => Promise<T
 
 /**
  * Opens the directory for `work`, and closes it afterwards. Rejects with DL_ERR_DIRECTORY_LOCKED while the host runs,
- * with DL_ERR_INVALID_ARGUMENT if no host has used the directory, or with an error of opening the log, such as
+ * with DL_ERR_INVALID_ARGUMENT if no host has used the directory, or with an error from opening the log, such as
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_DATA_LOST.
  */
 export async function withOpenDataDirectory<T>(
@@ -86,7 +90,10 @@ function notAHost(dataDir: string): OpError {
   return new OpError("DL_ERR_INVALID_ARGUMENT", `${dataDir} is not the data directory of a host (it has no host.json)`);
 }
 
-/** The replica of the shard in this directory. `replicaId` is required if there are several. */
+/**
+ * Returns the shard's replica in this directory. `replicaId` is required if the directory holds several replicas of the
+ * shard.
+ */
 export function findStoredReplica(data: OpenDataDirectory, shardId: ShardId, replicaId?: ReplicaId): RecoveredReplica {
   const here = data.logDb.list().present.filter((key) => key.shardId === shardId);
   const ids = here.map((key) => key.replicaId).join(", ");

@@ -1,14 +1,14 @@
 /**
  * Installs a new membership in the directories of stopped hosts. A survivor is a replica that still has its data. The
- * survivor with the most complete log, the source, becomes the only voter (as in shrink.ts), and the other survivors
- * become empty replicas. The source adds the other members, and promotes them when they have caught up. If the empty
- * replicas were voters from the start, they could elect one of themselves.
+ * survivor with the most complete log is called the source. It becomes the only voter (as in shrink.ts), and the other
+ * survivors become empty replicas. The source adds the other members, and promotes them when they have caught up. If
+ * the empty replicas were voters from the start, they could elect one of themselves.
  *
  * Each survivor has a token: a string that describes the end of its log (see survivors.ts).
  *
- * Invariants: all changes to a directory are made in one append, and only while its log still ends where its token
- * says. A token is issued only for a readable log and snapshot, because other hosts delete their data in reliance on
- * it.
+ * Invariants: all changes to a directory are made in one append, and only while the survivor's log still ends where its
+ * token says. A token is issued only for a readable log and snapshot, because other hosts rely on the token when they
+ * delete their data.
  */
 import { defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
@@ -46,9 +46,15 @@ export interface SurvivorOptions extends DataOptions {
 export interface ReconfigureOptions extends SurvivorOptions {
   /** The results of `describeSurvivor` for all replicas that still have their data. */
   readonly survivors: readonly string[];
-  /** All future voters with their addresses or host ids: survivors under their current ids, others under unused ids. */
+  /**
+   * All future voters with their addresses or host ids. List the survivors under their current replica ids, and the
+   * other voters under unused replica ids.
+   */
   readonly members: ReadonlyMap<ReplicaId, Target>;
-  /** Continues although the survivors are not a quorum. Writes that only other members have are lost. Default false. */
+  /**
+   * Continues even if the survivors are not a quorum. A write is then lost if only the other members have it. Default
+   * false.
+   */
   readonly force?: boolean;
   /** Reports the result without changing anything. Default false. */
   readonly dryRun?: boolean;
@@ -57,14 +63,14 @@ export interface ReconfigureOptions extends SurvivorOptions {
 /** Result: the changes made, or with `dryRun` the changes that would be made. */
 export interface ReconfigureReport {
   readonly shardId: ShardId;
-  /** The replica to start on this host, without initial members. */
+  /** The replica to start on this host. Start it without initial members. */
   readonly replicaId: ReplicaId;
   readonly formerReplicaId: ReplicaId;
   /** The survivor that keeps its id and its data. The other members copy from it. */
   readonly sourceReplicaId: ReplicaId;
   /** All members, under their new ids. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
-  /** The survivors are a quorum of the former members. */
+  /** True if the survivors are a quorum of the former members. */
   readonly hasQuorum: boolean;
   readonly done: boolean;
 }
@@ -175,8 +181,9 @@ async function isInstalled(
 }
 
 /**
- * Builds the entries that install the membership. They are marked committed, because the first one makes this replica
- * (the source, from which the other members copy) the only voter, so no other member has to acknowledge them.
+ * Builds the entries that install the membership. This replica is the source, from which the other members copy. The
+ * first entry makes it the only voter, so no other member has to acknowledge the entries. They are therefore marked
+ * committed.
  */
 function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;
@@ -184,7 +191,7 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
   for (const [id, target] of members) {
     const member = { replicaId: id, target, expectedConfigChangeIndex: 0 };
     if (id === replicaId) changes.unshift({ ...member, kind: "shrink", bootstrap: false });
-    // On an "addNonVoting" change, `bootstrap` marks a future voter, which the leader promotes by itself.
+    // On an "addNonVoting" change, `bootstrap` marks a future voter, which the leader promotes automatically.
     else changes.push({ ...member, kind: "addNonVoting", bootstrap: true });
   }
   const term = hardState.term + 1;
@@ -197,7 +204,7 @@ function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, cr
 }
 
 /**
- * Returns the log updates that replace a survivor, a replica that still has its data, with an empty replica. The host
+ * Returns the log updates that replace a survivor (a replica that still has its data) with an empty replica. The host
  * deletes the old replica's snapshots and state machine directory at its next start.
  */
 function replacement(old: RecoveredReplica, replicaId: ReplicaId): LogUpdate[] {

@@ -1,11 +1,11 @@
 /**
  * Recovery after a loss of quorum: makes one surviving replica the only voter of its shard, so that it can lead and get
- * new members. For operators, on the data directory of a stopped host; the masters never do this.
+ * new members. Operators run this tool on the data directory of a stopped host. The masters never run it.
  *
- * All entries in the survivor's log count as committed. After them, a config change is appended that removes all other
- * members and raises the lineage by one; the config change index stays. Members that come back later learn from the
- * survivor that they are superseded, and fence themselves. Members that never reach the survivor may continue among
- * themselves, so the operator must keep them switched off.
+ * All entries in the survivor's log count as committed. A config change is appended after those entries. It removes all
+ * other members and raises the lineage by one. The config change index does not change. Members that come back later
+ * learn from the survivor that they are superseded, and fence themselves. Members that never reach the survivor may
+ * keep running the shard among themselves, so the operator must keep them switched off.
  *
  * Writes are lost if they were acknowledged by a quorum without this survivor. So choose the survivor with the highest
  * (last term, last index), which a dry run shows. Entries that were never acknowledged may take effect.
@@ -22,8 +22,8 @@ export interface ShrinkOptions extends DataOptions {
   /** Required only if several replicas of the shard have data here. */
   readonly replicaId?: ReplicaId;
   /**
-   * New address or host id of the survivor. Default: unchanged. It can also give a new address to a replica that is its
-   * shard's only member already.
+   * New address or host id of the survivor. Default: unchanged. This option can also give a new address to a replica
+   * that is already the only member of its shard.
    */
   readonly target?: Target;
   /** Reports the result without changing anything. */
@@ -40,7 +40,7 @@ export interface ShrinkReport {
   readonly commit: Index;
   readonly lastIndex: Index;
   readonly lastTerm: Term;
-  /** Entries that this replica does not know to be committed. They will count as committed. */
+  /** Number of entries that this replica does not know to be committed. These entries will count as committed. */
   readonly uncommittedEntries: number;
   readonly done: boolean;
 }

@@ -1,7 +1,7 @@
 /**
  * Plans a new membership from the tokens of the surviving replicas. A token describes the end of one replica's log, and
- * an operator carries it to the other hosts. Invariant: a plan depends only on the tokens and the members, not on their
- * order or on the host, so every host computes the same plan or the same refusal.
+ * an operator carries the token to the other hosts. Invariant: a plan depends only on the tokens and the members, not
+ * on their order or on the host, so every host computes the same plan or the same refusal.
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";

@@ -20,7 +20,7 @@ export function isAddress(target: string): boolean {
   return target.includes(":");
 }
 
-/** True for an address that means all interfaces of this machine. Other hosts cannot connect to it. */
+/** True if `host` stands for all network interfaces of this machine. Other hosts cannot connect to such an address. */
 export function isWildcard(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }

@@ -27,7 +27,7 @@ import { isTlsGreeting, ONLY_PEER_USES_TLS_MESSAGE, TLS_ALERT, tlsErrorOf } from
 /** Why a connection ended. */
 export interface ConnectionCloseReason {
   readonly error: OpError;
-  /** Set if one side refused the other: this host or the peer. */
+  /** Which side refused the other: this host ("us") or the peer. Undefined if neither side refused. */
   readonly refusedBy: "us" | "peer" | undefined;
 }
 
@@ -56,7 +56,7 @@ export interface ConnectionOptions {
    * learns it from the hello.
    */
   readonly lane?: Lane;
-  /** Set if the peer must be refused. It gets this error after its hello. */
+  /** Set if the peer must be refused. The peer gets this error after it has sent its hello. */
   readonly refusal?: OpError | undefined;
 }
 
@@ -100,7 +100,7 @@ export class Connection implements FrameSink, Closable {
     socket.on("error", (error: NodeJS.ErrnoException) => {
       const tlsError = tlsErrorOf(error);
       if (tlsError !== undefined) this.#fail({ error: tlsError, refusedBy: "us" });
-      // If all addresses of a name fail, the error has a code but no message.
+      // If connecting fails for all addresses of a host name, the error has a code but no message.
       this.fail(new OpError("DL_ERR_UNREACHABLE", error.message || error.code, { cause: error }));
     });
     socket.on("end", () => this.fail(new OpError("DL_ERR_UNREACHABLE", "the peer closed the connection")));
@@ -121,7 +121,7 @@ export class Connection implements FrameSink, Closable {
     return this.#state === "open";
   }
 
-  /** Bytes written that the kernel has not taken yet. */
+  /** Number of bytes that were written to the socket, but that the kernel has not taken yet. */
   get backlogBytes(): number {
     return this.#socket.writableLength;
   }
@@ -216,7 +216,7 @@ export class Connection implements FrameSink, Closable {
     else this.#refuse(new ByteWriter(), error);
   }
 
-  /** Answers a TLS client with a TLS alert, so that it can report the cause. */
+  /** Answers a TLS client with a TLS alert, so that the client can report the cause. */
   #rejectTlsClient(): void {
     const error = new OpError("DL_ERR_TLS", ONLY_PEER_USES_TLS_MESSAGE);
     this.#core.malformed(this.#socket.remoteAddress ?? "unknown", error);
@@ -260,7 +260,7 @@ export class Connection implements FrameSink, Closable {
     this.#deadline.cancel();
     this.#reader.setMaxBytes(core.limits.frameBytesMax);
     // Only a connection for messages may use the shared buffer for joining split frames. Messages are copied out of
-    // their frame immediately, whereas snapshot chunks remain views into it.
+    // their frame immediately, whereas snapshot chunks remain views into their frame.
     if (this.#lane === Lane.Messages) this.#reader.joinIn(core.joinBuffer);
     core.counters.connections += 1;
     this.#counted = true;

@@ -1,7 +1,8 @@
 /**
  * State shared by all connections of one transport: environment, limits, hello, handler, counters and open sockets.
  *
- * Invariant: after `close` the handler is not called. So every call of it goes through here, or checks `closed` first.
+ * Invariant: after `close` the handler is not called. So every call to the handler either goes through `TransportCore`
+ * or checks `closed` first.
  */
 import type { Counter, Env } from "../../shared/env/env.js";
 import { oncePerMinute } from "../../shared/env/line-budget.js";
@@ -141,8 +142,8 @@ export class TransportCore {
   }
 
   /**
-   * Address to which a snapshot for `target` is sent. `sending` is the number of snapshots being sent. Throws an
-   * OpError if the snapshot cannot be sent now.
+   * Address to which a snapshot for `target` is sent. `sending` is the number of snapshots that are already being sent.
+   * Throws an OpError if the snapshot cannot be sent now.
    */
   snapshotAddress(target: Target, sending: number): string {
     if (!this.started) throw new OpError("DL_ERR_CLOSED", "the transport is not running");
@@ -200,7 +201,7 @@ export class TransportCore {
   close(): void {
     this.#closed = true;
     this.tlsPeers?.close();
-    // Close the newest first: a TLS socket wraps an older raw socket, and never closes if that one ends first.
+    // Close the newest first. A TLS socket wraps an older raw socket, and never closes if the raw socket ends first.
     for (const item of [...this.#live].reverse()) item.abandon();
     this.#live.clear();
     this.counters.connections = 0;

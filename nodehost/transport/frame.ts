@@ -13,8 +13,8 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 
 export const FRAME_HEADER_BYTES = 20;
 /**
- * Wire versions that this host supports. A connection uses the highest one that both sides support. Without a common
- * version it is refused.
+ * This host supports the wire versions from WIRE_VERSION_MIN to WIRE_VERSION_MAX. A connection uses the highest version
+ * that both sides support. If the sides have no common version, the connection is refused.
  */
 export const WIRE_VERSION_MIN = 2;
 export const WIRE_VERSION_MAX = 4;
@@ -26,8 +26,8 @@ const FRAME_VERSION = 1;
 /** An incomplete frame below this size is copied, so that it does not keep a whole socket chunk in memory. */
 const TAIL_COPY_BYTES = 8192;
 /**
- * Size of the buffer in which a frame that arrived in several chunks is joined. Most frames fit, because a sender
- * starts a new frame once the current frame exceeds 1 MiB.
+ * Size of the buffer for joining the chunks of a frame. Most frames fit, because a sender starts a new frame once the
+ * current frame exceeds 1 MiB.
  */
 const JOIN_BYTES = 2 * 1024 * 1024;
 
@@ -90,13 +90,13 @@ export interface FrameRange {
 
 /** Receives the frames that a `FrameReader` has cut out of a byte stream. */
 export interface FrameSink {
-  /** A verified frame; its body begins at FRAME_HEADER_BYTES. Return false to stop reading. */
+  /** Called with a verified frame, whose body begins at FRAME_HEADER_BYTES. Return false to stop reading. */
   onFrame(kind: number, frame: Uint8Array, durableSequence: number): boolean;
 }
 
 /**
- * A buffer in which a frame that arrived in several chunks is joined. The readers of one transport's message
- * connections share it, and use it for one frame at a time.
+ * A buffer for joining the chunks of a frame. The `FrameReader`s of one transport's message connections share the
+ * buffer, and use it for one frame at a time.
  */
 export class JoinBuffer {
   #bytes: Uint8Array | undefined;
@@ -109,7 +109,7 @@ export class JoinBuffer {
   }
 }
 
-/** Splits a byte stream into frames. Throws MalformedError, after which it must not be used again. */
+/** Splits a byte stream into frames. After the reader has thrown a MalformedError, it must not be used again. */
 export class FrameReader {
   readonly #crc: Crc32;
   readonly #sink: FrameSink;
@@ -203,7 +203,7 @@ export class FrameReader {
   }
 }
 
-/** Copies the bytes into a new buffer. `slice` of a Node Buffer would return a view. */
+/** Copies the bytes into a new buffer. Calling `slice` would not do, because on a Node Buffer it returns a view. */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   const copy = new Uint8Array(bytes.length);
   copy.set(bytes);

@@ -1,6 +1,7 @@
 /**
  * The handshake of every connection. The connecting side sends Hello; the accepting side answers with its own Hello and
- * Accept or Refuse; then the connecting side sends Accept or Refuse. No other frame is read before both have accepted.
+ * Accept or Refuse; then the connecting side sends Accept or Refuse. No other frame is read before both sides have
+ * accepted.
  *
  * Bodies, after the frame header. Later versions may only append fields:
  *   Hello   u32 magic, u8 lane, u8 zero, u16 wireVersionMin, u16 wireVersionMax, u64 deploymentId, 16 bytes hostId,
@@ -94,7 +95,7 @@ export function completeHello(local: LocalHello, raftAddress: string): HelloWith
   };
 }
 
-/** Throws the OpError that refuses a peer of another deployment or an incompatible protocol version. */
+/** Throws an OpError to refuse a peer that belongs to another deployment or has an incompatible protocol version. */
 export function checkCompatible(local: Hello, peer: Hello): void {
   if (local.deploymentId !== peer.deploymentId) {
     const detail = `deployment ${peer.deploymentId} at ${peer.raftAddress}, expected ${local.deploymentId}`;
@@ -109,17 +110,18 @@ export function checkCompatible(local: Hello, peer: Hello): void {
 }
 
 /**
- * Throws DL_ERR_VERSION if the peer's release is too old for this release, which means that its feature level is below
- * PEER_LEVEL_MIN.
+ * Throws DL_ERR_VERSION if the peer's release is too old for this release. Too old means that the peer's feature level
+ * is below PEER_LEVEL_MIN.
  *
- * The check is skipped if this host already requires at least that level of its peers. nodehost/peers/peer-rules.ts then
- * refuses the peer. Its error is the more useful one, because it names a shorter upgrade path.
+ * The check is skipped if this host already requires its peers to have at least PEER_LEVEL_MIN. In that case
+ * nodehost/peers/peer-rules.ts refuses the peer. That module's error is more useful, because it names a shorter upgrade
+ * path.
  *
  * It would be simpler to announce PEER_LEVEL_MIN as `requiredLevel` in the hello. But an older master exits when a peer
- * requires a level that it does not know, so one new master would stop all others.
+ * requires a level unknown to that master, so one new master would stop all other masters.
  *
- * The check is made here, and not in a wrapper around the transport, because a custom transport may not pass the peer's
- * build on.
+ * The check is made here, and not in a wrapper around the transport, because a custom transport might not forward the
+ * peer's build.
  */
 export function checkPeerNotTooOld({ build: own }: HelloWithBuild, { build, raftAddress }: HelloWithBuild): void {
   if (own === undefined || Math.max(own.requiredLevel, build?.featureLevel ?? 0) >= PEER_LEVEL_MIN) return;

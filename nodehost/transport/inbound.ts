@@ -1,6 +1,6 @@
 /**
- * An accepted connection. The peer's hello decides whether it carries the peer's messages or one snapshot. On a
- * connection for messages, this host sends nothing but acknowledgements.
+ * An accepted connection. The peer's hello decides whether the connection carries the peer's messages or one snapshot.
+ * On a connection for messages, this host sends nothing but acknowledgements.
  */
 import type { Socket } from "node:net";
 import { ByteReader, MalformedError } from "../../shared/codec/bytes.js";
@@ -17,7 +17,10 @@ import { SnapshotReceiver } from "./snapshot-receiver.js";
 /** The part of the transport that an accepted connection needs. */
 export interface InboundTransport {
   readonly core: TransportCore;
-  /** Reserves capacity for one incoming snapshot. Returns false if the maximum number is already being received. */
+  /**
+   * Reserves capacity for one incoming snapshot. Returns false if the host already receives the maximum number of
+   * snapshots.
+   */
   takeSnapshotSlot(): boolean;
   freeSnapshotSlot(): void;
   /** Called when a peer was accepted. */

@@ -1,4 +1,4 @@
-/** Limits and timeouts of a transport. Values that other parts share come from shared/limits.ts. */
+/** Limits and timeouts of a transport. Values that are shared with other modules come from shared/limits.ts. */
 
 import { backoffMs } from "../../shared/backoff.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -18,7 +18,7 @@ export interface TransportLimits {
   /** Timeout for connecting and both hellos together. */
   readonly connectTimeoutMs: number;
   /**
-   * The backoff between attempts to connect. It doubles from `reconnectMinMs` up to `reconnectMaxMs`, and each delay is
+   * The initial backoff between attempts to connect. The backoff doubles up to `reconnectMaxMs`, and each delay is
    * shortened by a random amount of up to half.
    */
   readonly reconnectMinMs: number;
@@ -27,7 +27,7 @@ export interface TransportLimits {
   readonly ackDelayMs: number;
   /** A sender breaks a connection whose bytes are not acknowledged within this time. */
   readonly ackTimeoutMs: number;
-  /** A snapshot stream without progress for this time is broken. */
+  /** A snapshot stream is aborted if it makes no progress for this long. */
   readonly snapshotStallMs: number;
   /** A refused connection stays open this long, so that the refusal can arrive. */
   readonly lingerMs: number;

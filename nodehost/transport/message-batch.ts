@@ -1,8 +1,8 @@
 /**
- * Collects the Raft messages and pulses (host-level messages, see shared/raft/pulse.ts) for one peer. Each is encoded
- * as soon as it is added, and a flush takes all of them for one write. A large batch has several frames, so that the
- * receiver can start before the last byte arrives. Long blocks of entries are not copied: they are immutable, so the
- * socket can read them where they are.
+ * Collects the Raft messages and pulses (host-level messages, see shared/raft/pulse.ts) for one peer. Each message or
+ * pulse is encoded as soon as it is added. A flush takes the whole batch for one write. A large batch has several
+ * frames, so that the receiver can start before the last byte arrives. Long blocks of entries are not copied: they are
+ * immutable, so the socket can read them where they are.
  */
 import type { ByteWriter as Writer } from "../../shared/codec/bytes.js";
 import { ByteWriter } from "../../shared/codec/bytes.js";
@@ -15,7 +15,7 @@ import { writePulse } from "./pulse-codec.js";
 
 /** Once a frame reaches this size, the next message starts a new frame. */
 const FRAME_SOFT_BYTES = 1024 * 1024;
-/** A larger write buffer is released after the flush. */
+/** A write buffer larger than this is released after the flush. */
 const KEEP_BYTES_MAX = 1024 * 1024;
 /** Blocks below this size are copied, which is cheaper than checksumming and writing them as separate parts. */
 const ATTACH_BYTES_MIN = 8192;
@@ -32,7 +32,7 @@ interface Frame {
   readonly attached: Attached[];
 }
 
-/** The encoded messages for one peer that wait for the next flush. */
+/** Holds the encoded messages for one peer until the next flush. */
 export class MessageBatch implements BlockSink {
   readonly #encoder: MessageEncoder;
   readonly #crc: Crc32;
@@ -85,9 +85,11 @@ export class MessageBatch implements BlockSink {
     this.#count += 1;
   }
 
-  /** Returns the bytes of all frames as a list of buffers that are never modified later, and empties the batch. */
+  /**
+   * Returns the bytes of all frames as a list of buffers, and empties the batch. The buffers are never modified later.
+   */
   takeParts(durableSequence: number): Uint8Array[] {
-    // Buffer.from uses Node's pool for small copies, and does not zero large ones first.
+    // Buffer.from uses Node's pool for small copies, and does not zero the memory of large copies first.
     const written = Buffer.from(this.#writer.view());
     if (this.#frames.length === 1 && this.#attachedBytes === 0) {
       const parts = [written];

@@ -30,8 +30,8 @@
  *   ApplyQuery                                                    wire version 3
  *   ApplyResp           applied, delayMs; flag 1: mayLead         wire version 3
  *
- * Blocks are sent unchanged and fully verified when they arrive. They are copied out of the frame, so that a long-lived
- * block does not keep a whole socket chunk in memory. The decoder throws only MalformedError.
+ * Blocks are sent unchanged. They are fully verified when they arrive. They are copied out of the frame, so that a
+ * long-lived block does not keep a whole socket chunk in memory. The decoder throws only MalformedError.
  */
 import { assertNever } from "../../shared/assert.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
@@ -52,17 +52,18 @@ const FLAG = 1;
 const BLOCKS_MAX = 65_536;
 
 /**
- * Two tables, indexed by message type. `INTEGERS` is the number of integers in a message, written here as one digit per
- * type. `FLAGS` has the flag bits that the message may set. Type 0 does not exist.
+ * The number of integers in a message, indexed by message type and written here as one digit per type. Type 0 does not
+ * exist.
  */
 const INTEGERS: readonly number[] = [..."075758876588585556866700667757"].map(Number);
+/** The flag bits that a message may set, indexed by message type. */
 const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].includes(type) ? FLAG : 0));
 
 /** Lets the encoder add a block of entries to a frame without copying it. */
 export interface BlockSink {
   /**
-   * Returns true if the sink will send these bytes after the writer's current content. Otherwise the caller writes
-   * them.
+   * Returns true if the sink will send these bytes after the writer's current content. If it returns false, the caller
+   * writes the bytes itself.
    */
   attach(bytes: Uint8Array): boolean;
 }
@@ -226,8 +227,8 @@ function writeBlocks(w: ByteWriter, blocks: readonly EntryBlock[], sink: BlockSi
 }
 
 /**
- * Reads the messages of a frame. A transport needs only one decoder, which owns the shared buffer (`Slab`) into which
- * small blocks are copied.
+ * Reads the messages of a frame. A transport needs only one decoder. The decoder copies small blocks into a shared
+ * buffer (`Slab`) that it owns.
  */
 export class MessageDecoder {
   readonly #crc: Crc32;
@@ -237,7 +238,10 @@ export class MessageDecoder {
     this.#crc = crc;
   }
 
-  /** Decodes all messages of [offset, bytes.length). If it throws MalformedError, none of them may be used. */
+  /**
+   * Decodes all messages of [offset, bytes.length). If this method throws MalformedError, none of the messages may be
+   * used.
+   */
   decode(bytes: Uint8Array, offset: number): WireMessage[] {
     const r = new ByteReader(bytes, offset);
     const messages: WireMessage[] = [];
