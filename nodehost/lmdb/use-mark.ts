@@ -2,13 +2,13 @@
  * The marker file `in-use` exists while the LMDB beside it is open, so the next start can detect a crash. The marker's
  * length in bytes tells whether damaged pages may have caused the crash:
  *
- * - Length 0: they may have, so the next start checks the LMDB before opening it. Versions before 0.7 do that at any
- *   length.
+ * - Length 0: damaged pages may have caused the crash, so the next start checks the LMDB before opening it. Versions
+ *   before 0.7 always check first, whatever the length.
  * - Length 1: the next start opens the LMDB immediately, and checks it in the background.
  *
- * Invariant: the length is 0 until the check after a crash has passed. It is also 0 during the first commit, because
- * only a commit reads the list of free pages, so damage in that list shows only then. So if damage crashes one start,
- * the next start finds that damage.
+ * Invariant: the length is 0 until the check after a crash has passed. The length is also 0 during the first commit:
+ * only a commit reads the list of free pages, so damage in that list shows only during a commit. So if damage crashes
+ * one start, the next start finds that damage.
  */
 import { statSync, truncateSync } from "node:fs";
 import { open, rm } from "node:fs/promises";
@@ -19,7 +19,7 @@ export class InUseMarkerFile {
   /**
    * The state in which the previous process left the marker. "closed" means that there is no marker, and so no crash.
    * "suspect" means that damaged pages may have caused a crash. "trusted" means that the LMDB may be opened before it
-   * is checked. It follows any other crash, or a clean stop while a check was still due.
+   * is checked. The state is "trusted" after any other crash, or after a clean stop while a check was still due.
    */
   readonly found: "closed" | "suspect" | "trusted";
   readonly #directory: string;
@@ -74,8 +74,8 @@ export class InUseMarkerFile {
   }
 
   /**
-   * The state is stored as the marker file's length, because changing a length needs no space on a full disk. It needs
-   * no sync either, because even an unsynced length survives a crash of the process.
+   * The state is stored as the marker file's length, because changing a length needs no space on a full disk. The
+   * change needs no sync either, because even an unsynced length survives a crash of the process.
    */
   #setLength(length: number): void {
     try {
@@ -83,7 +83,7 @@ export class InUseMarkerFile {
       this.#length = length;
     } catch {
       // Ignore the error: whichever length the marker has, the LMDB is checked after a crash. The length only decides
-      // when.
+      // when the check runs.
     }
   }
 }

@@ -21,13 +21,13 @@ const COMMITS = 4;
 const ABORTED_BYTES = 4 * 1024 * 1024;
 const KEY = Buffer.from("~");
 /**
- * Only one in this many bytes of a value is read. The stride is at most the size of a page, so that every page of the
- * value is touched.
+ * The distance between two bytes that are read from a value. The bytes in between are skipped. The stride is at most
+ * the size of a page, so that every page of the value is touched.
  */
 const STRIDE_BYTES = 512;
 /**
- * The encoders for lmdb. Reading only has to touch the pages, so they copy neither keys nor values. A value is decoded
- * as the sum of a sample of its bytes (`STRIDE_BYTES`).
+ * The encoders for lmdb. Reading only has to touch the pages, so the encoders copy neither keys nor values. A value is
+ * decoded as the sum of a sample of its bytes (`STRIDE_BYTES`).
  */
 const CODING = {
   keyEncoder: {
@@ -46,7 +46,7 @@ function sumOf(bytes: Buffer): number {
   return sum;
 }
 
-/** Reads every record, and throws if their number is wrong. Returns a sum of the bytes that it has read. */
+/** Reads every record, and throws if the number of records is wrong. Returns a sum of the bytes that it has read. */
 function readAll(db: Db): number {
   const { entryCount } = db.getStats() as { readonly entryCount: number };
   let records = 0;

@@ -1,10 +1,10 @@
 /**
  * Tests in a child process whether an LMDB environment can be read and written. This test is called a walk. LMDB maps
  * its file into memory and follows the offsets in its pages, so damaged pages crash the process that uses them. The
- * child (walk-main.ts) reads all data of a temporary copy, and commits to the copy a few times, because only changes
- * read the list of free pages. If the file is too large to copy (LIMITS.lmdbCopyBytesMax), or no copy can be made, the
- * child uses the original and aborts its change. Run the walk before opening an environment: damage then becomes an
- * error, instead of a host that crashes at every start.
+ * child (walk-main.ts) reads all data of a temporary copy, and commits to the copy a few times, because only write
+ * transactions read the list of free pages. If the file is too large to copy (LIMITS.lmdbCopyBytesMax), or no copy can
+ * be made, the child uses the original and aborts its change. Run the walk before opening an environment: damage then
+ * becomes an error, instead of a host that crashes at every start.
  *
  * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could
  * not run is no evidence of damage.
@@ -25,8 +25,8 @@ const COPY = "drumline-walk-";
 /** The temporary copy must leave this much free space for the rest of the host's startup. */
 const LEFT_BYTES = 16 * 1024 * 1024;
 /**
- * Signals that mean that the process itself crashed. All others come from outside, for example from an operator or the
- * OOM killer.
+ * These signals mean that the process itself crashed. All other signals come from outside, for example from an operator
+ * or the OOM killer.
  */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
@@ -69,9 +69,9 @@ export async function verifyLmdbInChildProcess(directory: string): Promise<void>
 }
 
 /**
- * Runs the child without NODE_OPTIONS first. Its preloaded modules are meant for the application, and may fail in a
- * second process, for example by listening on a port. If the child cannot start that way, it is retried with
- * NODE_OPTIONS, because a preloaded module may be needed to resolve packages.
+ * Runs the child without NODE_OPTIONS first. The modules that NODE_OPTIONS preloads are meant for the application, and
+ * may fail in a second process, for example by listening on a port. If the child cannot start without NODE_OPTIONS, it
+ * is retried with NODE_OPTIONS, because a preloaded module may be needed to resolve packages.
  */
 export async function runChildWithoutPreloadsFirst(
   runChild: (env: NodeJS.ProcessEnv) => Promise<LmdbCheckResult>,
@@ -90,7 +90,7 @@ function walk(args: readonly string[], timeoutMs: number): Promise<LmdbCheckResu
  * space, or if copying fails.
  */
 async function copied(directory: string, size: number): Promise<string | undefined> {
-  // Remove the copies that an earlier, killed check has left.
+  // Remove the copies left behind by an earlier check that was killed.
   for (const name of await readdir(directory)) {
     if (name.startsWith(COPY)) await rm(join(directory, name), { recursive: true, force: true }).catch(() => undefined);
   }
@@ -141,7 +141,7 @@ export function verdictOfChildExit(stdout: string, error: Ending | null): LmdbCh
   return hasCrashed && !stdout.includes(CheckProgressLine.Hindered) ? "damaged" : "unfinished";
 }
 
-/** Returns the first line of a child's output that mentions an error, or else its first line. */
+/** Searches a child's output for the first line that mentions an error. Falls back to the output's first line. */
 export function firstErrorLine(text: string): string {
   const lines = text.split("\n").filter((line) => line.trim() !== "");
   return lines.find((line) => /error|MDB_/i.test(line))?.trim() ?? lines[0] ?? "no output";

@@ -1,6 +1,6 @@
 /**
- * A change to one row of the `CheckpointStore`, a small key-value store beside the WAL for the list of segments and of
- * removed replicas.
+ * A change to one row of the `CheckpointStore`. That small key-value store is kept beside the WAL, and lists the
+ * segments and the removed replicas.
  *
  * A commit of such changes is atomic, and durable when it resolves. If a commit fails or does not settle in time, the
  * log stops, as after a failed write of the WAL. The exception is a full disk (DL_ERR_DISK_FULL): nothing has changed,
@@ -9,13 +9,13 @@
 export interface CheckpointChange {
   /** ASCII, at most 200 characters. */
   readonly key: string;
-  /** undefined removes the row. */
+  /** The row's new value, or undefined to remove the row. */
   readonly value: Uint8Array | undefined;
 }
 
-/** A small, durable key-value store beside the write-ahead log, for its list of segments and of removed replicas. */
+/** A small, durable key-value store beside the write-ahead log. It lists the log's segments and removed replicas. */
 export interface CheckpointStore {
-  /** Returns all rows. DL_ERR_LOGDB_CORRUPT if a checksum does not match. */
+  /** Returns all rows. Rejects with DL_ERR_LOGDB_CORRUPT if a checksum does not match. */
   load(): Promise<ReadonlyMap<string, Uint8Array>>;
   /**
    * Applies all changes atomically, and resolves when they are durable. Calls must not overlap. Rejects with

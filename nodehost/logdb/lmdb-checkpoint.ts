@@ -1,7 +1,7 @@
 /**
- * CheckpointStore on LMDB. It has a few rows and is written rarely, when segments change or replicas are removed, never
- * by an append. The files are verified before LMDB opens them (nodehost/lmdb), because LMDB may crash the process on
- * damaged ones.
+ * CheckpointStore on LMDB. The store has a few rows and is written rarely: when segments change or replicas are
+ * removed. An append never writes to it. The files are verified before LMDB opens them (nodehost/lmdb), because LMDB
+ * may crash the process on damaged files.
  *
  * Each value has a CRC over key and value. The first row has the number of rows and the sum of their CRCs, because a
  * damaged page can make rows disappear.
@@ -22,7 +22,10 @@ const SUM_BYTES = 8;
 export interface LmdbCheckpointOptions {
   /** Opens only an existing store, and refuses commits. */
   readonly readOnly?: boolean;
-  /** Verifies the files first. Without that, a damaged store may crash this process. Default true. */
+  /**
+   * If true, the files are verified before they are opened. Without verification, a damaged store may crash this
+   * process. Default true.
+   */
   readonly walk?: boolean;
 }
 

@@ -2,13 +2,13 @@
  * The durable log of a host: entries, hard state, snapshot record and bootstrap record of each of its replicas.
  *
  * Everything in one `append` call is durable, all or nothing, when its promise resolves. The engine has one append in
- * flight and merges what arrives meanwhile.
+ * flight and merges the updates that arrive meanwhile.
  *
  * Durability can no longer be guaranteed if a write fails, or does not settle within LIMITS.walWriteDeadlineMs. Only
- * time in which the process could run counts towards that deadline. `onFatal` is then called once, every later call
- * rejects with the same FatalStorageError, and the host must stop, because a retried fsync loses data silently. The
- * only exception is a full disk that is detected before anything is written: the append fails with DL_ERR_DISK_FULL,
- * and the log stays usable.
+ * time in which the process could run counts towards that deadline. After a failed or overdue write, `onFatal` is
+ * called once, every later call rejects with the same FatalStorageError, and the host must stop, because a retried
+ * fsync loses data silently. The only exception is a full disk that is detected before anything is written: the append
+ * fails with DL_ERR_DISK_FULL, and the log stays usable.
  *
  * Every implementation must pass `suite.ts`.
  */
@@ -24,9 +24,9 @@ export type MachineKind = "memory" | "concurrent" | "onDisk" | "witness";
 export interface BootstrapRecord {
   readonly join: boolean;
   readonly kind: MachineKind;
-  /** Name of the app whose state machine the replica runs; "" if it was started from code. */
+  /** Name of the app whose state machine the replica runs; "" if the replica was started from code. */
   readonly app: string;
-  /** The initial members. It has no voters if the replica joined an existing shard. */
+  /** The initial members. This membership has no voters if the replica joined an existing shard. */
   readonly initial: Membership;
   /** Replica configuration as JSON text, with which a restarted host starts the replica again. */
   readonly config: string;
@@ -45,11 +45,11 @@ export type FenceReason = "removed" | "superseded";
 export interface LogUpdate extends ReplicaKey {
   readonly bootstrap?: BootstrapRecord;
   /**
-   * The newest snapshot. With `reset` all entries are dropped and the log begins after the snapshot. Without it the log
-   * must contain (index, term) of the snapshot and keeps all entries; `compactTo` drops them.
+   * The newest snapshot. With `reset` all entries are dropped and the log begins after the snapshot. Without `reset`,
+   * the log must contain the snapshot's (index, term), and all entries are kept. Use `compactTo` to drop them.
    */
   readonly snapshot?: { readonly meta: SnapshotMeta; readonly reset: boolean };
-  /** Contiguous blocks. If the first one begins at i, all existing entries from i on are removed. */
+  /** Contiguous blocks. If the first block begins at index i, all existing entries from index i on are removed. */
   readonly blocks?: readonly EntryBlock[];
   /** Required if `blocks` is given. */
   readonly hardState?: HardState;
@@ -69,7 +69,10 @@ export interface RecoveredReplica extends ReplicaKey {
   /** First and last index in the log; an empty log has first = last + 1. `first` is at most `snapshot.index` + 1. */
   readonly first: Index;
   readonly last: Index;
-  /** Term of the entry before `first`: of the snapshot or the last compacted entry, or 0 if there is none. */
+  /**
+   * Term of the entry before `first`. It comes from the snapshot or the last compacted entry, and is 0 if there is no
+   * such entry.
+   */
   readonly precedingTerm: Term;
   /** Set if the replica's log may be incomplete: the replica must not run. Says what is damaged and where. */
   readonly damage: string | undefined;
@@ -84,8 +87,8 @@ export interface Recovery {
   /** The highest sequence number that recovery found. Each write to the write-ahead log (WAL) has such a number. */
   readonly walSequence: number;
   /**
-   * Set if the log has lost records that may have belonged to replicas that `list` does not return. Such an unlisted
-   * replica may have run here before, and must not be treated as new. The string says what is lost.
+   * Set if the log has lost records, and these may have belonged to replicas that are missing from `list`. Such an
+   * unlisted replica may have run here before, and must not be treated as new. The string says what is lost.
    */
   readonly incomplete?: string;
 }
@@ -98,16 +101,17 @@ export interface LogDbMetrics {
   /** Disk space used by the log, in bytes. */
   readonly diskBytes: number;
   /**
-   * The number of durable writes, and in `writeMs` their total duration. Both cover appends and the log's own records:
-   * checkpoints, and seals (empty writes that prove the previous write complete).
+   * The number of durable writes. It counts appends and the log's own records: checkpoints, and seals (empty writes
+   * that prove that the previous write is complete).
    */
   readonly durableWrites: number;
+  /** The total duration of the writes that `durableWrites` counts. */
   readonly writeMs: number;
 }
 
 /** The log of all replicas of a host. Appends are durable, in order, all or nothing; see the header of this file. */
 export interface LogDb {
-  /** Returns the same object each time. */
+  /** Returns what recovery found out about the log. The result is the same object each time. */
   recovery(): Recovery;
   /** Current durable state of a replica; undefined if the log has no data of it. */
   state(key: ReplicaKey): RecoveredReplica | undefined;

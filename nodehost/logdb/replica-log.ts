@@ -1,10 +1,11 @@
 /**
  * The in-memory index of one replica's log: its first and last index, the term before the first entry, and a list of
- * ranges. A range describes one stored block of entries, or the part of it that is still in the log, so no work is done
- * per entry. All LogDb implementations use this class, so that they agree on truncation, compaction and reset.
+ * ranges. A range describes one stored block of entries, or the part of that block that is still in the log. The index
+ * therefore does no work per entry. All LogDb implementations use this class, so that they agree on truncation,
+ * compaction and reset.
  *
  * Invariants: ranges are sorted, disjoint and within [first, last]. In a running host they cover [first, last]
- * completely. During recovery there may be holes from missing segments, which `hole` finds at the end.
+ * completely. During recovery, missing segments may leave holes. `hole` finds these holes at the end of recovery.
  */
 import { copyAndAppend } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
@@ -61,7 +62,7 @@ export class ReplicaLog<R extends LogRange> {
     return this.#ranges.slice(from, to);
   }
 
-  /** True while `range` belongs to this log. Detects that the log was compacted or changed during a read. */
+  /** True while `range` belongs to this log. Used to detect that the log was compacted or changed during a read. */
   holds(range: R): boolean {
     return this.#ranges[this.#lowerBound(range.last)] === range;
   }

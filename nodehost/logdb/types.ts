@@ -37,9 +37,9 @@ export interface ShrinkableLog {
   /** Limits the length of new segments to `bytes`, unless a single append needs more. */
   limitSegments?(bytes: number): void;
   /**
-   * If the current segment or the prepared next one is more than twice `segmentBytes` long, continues in a new, short
-   * segment. Also removes the files without live entries. Rejects with DL_ERR_DISK_FULL if there is no space to do
-   * that.
+   * Switches the log to a new, short segment if the current segment or the prepared next segment is more than twice
+   * `segmentBytes` long. Also removes the files without live entries. Rejects with DL_ERR_DISK_FULL if there is no
+   * space for these changes.
    */
   shrink?(segmentBytes: number): Promise<void>;
 }

@@ -27,9 +27,9 @@ export interface TermLookup {
 }
 
 /**
- * Validates one update against the replica's state in `plan`, and throws an OpError if they do not fit. Otherwise
- * applies the update to `plan`. Returns the term of the entry at `compactTo`, or 0 if nothing is compacted. The replay
- * of the log needs that term.
+ * Validates one update against the replica's state in `plan`, and throws an OpError if the update does not fit that
+ * state. A valid update is applied to `plan`. Returns the term of the entry at `compactTo`, or 0 if nothing is
+ * compacted. The replay of the log needs that term.
  */
 export function checkUpdate(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): Term {
   if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", nameOf(update));
@@ -99,8 +99,8 @@ function checkCompact(plan: ProjectedLogState, update: LogUpdate, log: TermLooku
 }
 
 /**
- * Returns the term at `index` if the update itself has that entry, or resets the log to a snapshot at that index. The
- * update's entries take precedence over stored entries, because they replace them.
+ * Returns the term at `index` if the update itself has that entry, or if the update resets the log to a snapshot at
+ * that index. The update's entries replace stored entries, and so take precedence over them.
  */
 function termInUpdate(update: LogUpdate, index: Index): Term | undefined {
   for (const block of update.blocks ?? []) if (block.first <= index && index <= block.last) return block.term;

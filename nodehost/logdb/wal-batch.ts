@@ -1,6 +1,6 @@
 /**
  * One append in three steps: `prepareBatch` checks and encodes the updates, `write` puts them into a frame, `apply`
- * changes the replicas in memory after the frame is durable. Also writes checkpoint frames.
+ * changes the replicas in memory after the frame is durable. This module also writes checkpoint frames.
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
@@ -20,7 +20,7 @@ import { keyText, type RemovedSet, type ReplicaTable, type Segment, type WalRang
 export interface Append {
   readonly recordCount: number;
   readonly bodyBytes: number;
-  /** True if it adds entries; false if it only frees space or changes small state. */
+  /** True if the append adds entries; false if it only frees space or changes small state. */
   readonly hasBlocks: boolean;
   /** Writes all records and returns where the blocks are, in order. The replicas' logs do not change yet. */
   write(frame: FrameBuilder, place: FramePosition): WalRange[];
@@ -36,7 +36,7 @@ export interface Replicas {
 
 /**
  * Validates and encodes the updates of one append. Throws an OpError if an update is refused; nothing has changed then.
- * `serial` must differ from call to call.
+ * Each call must pass a different `serial`.
  */
 export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, serial: number): Append {
   const parts: Parts = { replicas: [], encoded: [] };
@@ -130,9 +130,9 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
     const replica = replicas[i] as WalReplica;
     frame.record(replica, replica.lastSequence, part.bytes);
     writeUpdate(frame, part, placed);
-    // Each record names the frame that has its replica's previous record, so that recovery can detect a lost record.
-    // Update the sequence right away: the replica's next record must name this frame, even if that record is also in
-    // this frame.
+    // Each record names the frame that holds the same replica's previous record, so that recovery can detect a lost
+    // record. Update the sequence right away: the replica's next record must name this frame, even if that record is
+    // also in this frame.
     replica.lastSequence = sequence;
   }
   return ranges;
@@ -171,7 +171,7 @@ function applyParts(parts: Parts, ranges: readonly WalRange[], replicas: Replica
   return removed ?? [];
 }
 
-/** Current state of all replicas, and the size of a checkpoint frame with it. */
+/** Current state of all replicas, and the size of a checkpoint frame that holds this state. */
 export interface Checkpoint {
   readonly rows: readonly { readonly replica: WalReplica; readonly row: CheckpointRow; readonly bytes: number }[];
   readonly bodyBytes: number;

@@ -2,16 +2,18 @@
  * Encoding of WAL frames: header, table of contents, trailer. docs/internals/storage.md has the tables.
  *
  * A frame begins on a 4 KiB boundary: header, table of contents, body, zero padding, then a trailer that repeats header
- * and table of contents in blocks of its own. The checksum seed and the fields of a header bind it to its data set, its
- * segment, the segment's generation (which use of the file this is) and its block. Thus bytes from an earlier use of
- * the file, or in a wrong place, are never accepted.
+ * and table of contents in blocks of its own. A header's checksum seed and fields bind the header to its data set, its
+ * segment, the segment's generation and its block. Segment files are reused, and the generation identifies one use of a
+ * file. Thus bytes from an earlier use of the file, or in a wrong place, are never accepted.
  */
 import { getU64, setU64 } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 
-/** The alignment of the write-ahead log: each frame begins at a multiple of this size, and is padded to one. */
+/**
+ * The alignment of the write-ahead log: each frame begins at a multiple of this size, and is padded to such a multiple.
+ */
 export const WAL_BLOCK_BYTES = 4096;
 const WAL_FORMAT_VERSION = 1;
 /** Size of the header of a frame, which is one write of the write-ahead log. */
@@ -25,7 +27,10 @@ const MAGIC = 0x4657_4c44; // "DLWF" in the order of the bytes
  */
 export const FrameKind = { Data: 1, Checkpoint: 2, Seal: 3 } as const;
 export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
-/** Which of a frame's two copies of its header this is: the one at its start, or the one in its trailer. */
+/**
+ * A frame has two copies of its header. `Head` is the copy at the frame's start, and `Trailer` is the copy in its
+ * trailer.
+ */
 export const FramePart = { Head: 0, Trailer: 1 } as const;
 export type FramePart = (typeof FramePart)[keyof typeof FramePart];
 
@@ -33,7 +38,7 @@ export type FramePart = (typeof FramePart)[keyof typeof FramePart];
 export interface SegmentIdentity {
   readonly id: number;
   readonly generation: number;
-  /** See segmentSeed. */
+  /** The initial value for the header checksums; see `segmentSeed`. */
   readonly seed: number;
 }
 
@@ -42,8 +47,9 @@ export interface FrameHeader {
   readonly kind: FrameKind;
   readonly part: FramePart;
   readonly sequence: number;
-  /** Position of the frame's first block in the segment, and number of 4 KiB blocks of the frame. */
+  /** Position of the frame's first block in the segment. */
   readonly startBlock: number;
+  /** Number of 4 KiB blocks in the frame. */
   readonly frameBlocks: number;
   readonly recordCount: number;
   readonly bodyBytes: number;
@@ -63,8 +69,9 @@ export interface TocEntry extends ReplicaKey {
 }
 
 /**
- * Returns the initial value for the header checksums in a segment file. Segment files are reused, and `generation` says
- * which use this is. Each use gets its own seed, so that headers left over from an earlier use fail their checksum.
+ * Returns the initial value for the header checksums in a segment file. Segment files are reused, and `generation`
+ * identifies one use of the file. Each use gets its own seed, so that headers left over from an earlier use fail their
+ * checksum.
  */
 export function segmentSeed(crc32: Crc32, dataSetId: DataSetId, id: number, generation: number): number {
   return crc32(new TextEncoder().encode(`drumline-wal/${dataSetId}/${id}/${generation}`));
@@ -207,7 +214,8 @@ function writeHeader(view: DataView, at: number, header: FrameHeader, segment: S
 }
 
 /**
- * True if a file that begins with `bytes` has been written to as segment `owner.id` of the data set `owner.dataSetId`.
+ * `bytes` is the beginning of a file. Returns true if that file was written as segment `owner.id` of the data set
+ * `owner.dataSetId`.
  */
 export function startsWithFrame(
   bytes: Uint8Array,
@@ -216,14 +224,14 @@ export function startsWithFrame(
 ): boolean {
   const view = viewOf(bytes);
   // The checksum's seed depends on the segment's generation, so the generation must be read from the header before the
-  // header is verified. It is a u64 at offset 32, whose upper half is always 0.
+  // header is verified. The generation is a u64 at offset 32, and its upper half is always 0.
   if (bytes.length < FRAME_HEADER_BYTES || view.getUint32(4, true) !== MAGIC || view.getUint32(36, true) > 0)
     return false;
   const seed = segmentSeed(crc32, owner.dataSetId, owner.id, view.getUint32(32, true));
   return view.getUint32(0, true) === crc32(bytes.subarray(4, FRAME_HEADER_BYTES), seed);
 }
 
-/** Reads the frames in one segment's bytes. Returns undefined for everything invalid, never throws. */
+/** Reads the frames in one segment's bytes. The methods return undefined for invalid data, and never throw. */
 export class FrameParser {
   readonly #bytes: Uint8Array;
   readonly #view: DataView;

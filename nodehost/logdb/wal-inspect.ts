@@ -36,7 +36,7 @@ export interface InspectedSegment {
   readonly fileName: string;
   readonly id: number;
   readonly generation: number;
-  /** Length in the segment list. */
+  /** The segment's length as recorded in the segment list. */
   readonly lengthBytes: number;
   /** Length of the file; undefined if it is missing. */
   readonly foundBytes: number | undefined;
@@ -55,9 +55,9 @@ export interface InspectedLog {
   /** Files that can be reused. */
   readonly spares: readonly string[];
   readonly lastSequence: number;
-  /** A crash interrupted the last write. The next start removes its remains. */
+  /** True if a crash interrupted the last write. The next start removes the remains of that write. */
   readonly tornTail: boolean;
-  /** Durable data is lost. */
+  /** True if durable data is lost. */
   readonly corrupt: boolean;
   /** Set if lost records cannot be assigned to replicas. Says what is lost. */
   readonly incomplete: string | undefined;

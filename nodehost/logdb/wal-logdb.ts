@@ -250,8 +250,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Call it when recovery has finished. From then on, the log writes a seal once it has been idle for `sealAfterMs`. A
-   * seal is an empty frame which proves that the previous frame was durable (see `WalWriter.seal`).
+   * Call this method when recovery has finished. From then on, the log writes a seal once it has been idle for
+   * `sealAfterMs`. A seal is an empty frame which proves that the previous frame was durable (see `WalWriter.seal`).
    */
   opened(): void {
     this.#idle();
@@ -355,9 +355,9 @@ export class WalLog implements WalLogDb {
 
   /**
    * Releases the oldest segments that have no live entries. Must be called between two jobs of the queue, or the last
-   * checkpoint could be lost: each segment begins with a checkpoint frame, which has the state of all replicas. During
-   * a job, the current segment may be new and that frame not yet durable. The old segments then hold the only
-   * checkpoint.
+   * checkpoint could be lost. Each segment begins with a checkpoint frame, which has the state of all replicas. During
+   * a job, the current segment may be new, and its checkpoint frame may not be durable yet. The old segments then hold
+   * the only checkpoint.
    */
   #retire(): void {
     const { segments } = this.#start;
@@ -387,8 +387,8 @@ export class WalLog implements WalLogDb {
   }
 
   /**
-   * Returns the rows that record the removed replicas and the last durable sequence in the checkpoint store. So far,
-   * these facts are recorded only in the log's frames, so the rows must be durable before old frames are released.
+   * Returns the checkpoint store rows that record the removed replicas and the last durable sequence. So far, these
+   * facts are recorded only in the log's frames, so the rows must be durable before old frames are released.
    */
   #takeRows(): { key: string; value: Uint8Array }[] {
     const value = encodeNumberRow(this.#writer.sequence);

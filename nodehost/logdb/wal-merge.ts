@@ -2,10 +2,10 @@
  * Replays the frames (writes of the log) that wal-scan.ts finds, and decides for each replica whether its log is
  * complete.
  *
- * Each record names the frame that has its replica's previous record. If that is not the frame that was last replayed
- * for the replica, a record is missing, and the replica is "broken". If frames of unknown content are lost, every
+ * Each record names the frame that holds the same replica's previous record. If the named frame is not the replica's
+ * last replayed frame, a record is missing, and the replica is "broken". If frames of unknown content are lost, every
  * replica is "unproven" until a later record or checkpoint shows that it lost nothing. A later checkpoint frame repairs
- * a replica whose lost records precede the checkpoint and are not needed any more.
+ * a replica if the replica's lost records precede the checkpoint and are not needed any more.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { ReplicaKey } from "./port.js";
@@ -25,8 +25,9 @@ export interface GoodFrame {
   readonly kind: FrameKind;
   readonly sequence: number;
   readonly segment: Segment;
-  /** The whole segment, and the offset of the frame's body in it. */
+  /** The bytes of the whole segment. */
   readonly bytes: Uint8Array;
+  /** The offset of the frame's body in `bytes`. */
   readonly bodyAt: number;
   readonly toc: readonly TocEntry[];
 }
@@ -53,8 +54,8 @@ export class WalReplay {
   /** Removed replicas whose removal is so far recorded only in frames, and not yet in the checkpoint store. */
   readonly removedNow: ReplicaKey[] = [];
   /**
-   * Set while a replica may be missing from `table`, because lost frames may have contained its only record. The string
-   * describes those frames.
+   * Set while lost frames may have contained some replica's only record, so that the replica may be missing from
+   * `table`. The string describes those frames.
    */
   incomplete: string | undefined;
   readonly #doubts = new Map<WalReplica, Doubt>();

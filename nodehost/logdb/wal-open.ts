@@ -1,6 +1,6 @@
 /**
- * Opens the log. It reads the checkpoint store and replays the segments. Before anything relies on what was read, it
- * makes that durable, by rewriting the last frame in place and syncing every segment.
+ * Opens the log: reads the checkpoint store and replays the segments. Before anything relies on the recovered data,
+ * that data is made durable by rewriting the last frame in place and syncing every segment.
  *
  * Directories that do not belong together are refused with DL_ERR_DATA_LOST or DL_ERR_LOGDB_CORRUPT: for example a log
  * of another data set, or a missing or unlisted WAL. Damage that affects single replicas is reported only for those
@@ -60,8 +60,8 @@ export interface WalLogDbOptions {
   /** Idle time after which an empty frame is written, which proves that the last frame was complete. Default: 10. */
   readonly sealAfterMs?: number;
   /**
-   * With more than `above` segments, live blocks of the oldest one are moved at a limited rate. Defaults:
-   * shared/limits.ts.
+   * If the log has more than `above` segments, the live blocks of the oldest segment are moved at a limited rate. The
+   * defaults are in shared/limits.ts.
    */
   readonly relocation?: { readonly above: number; readonly bytesPerSecond: number; readonly delayMs: number };
 }
@@ -141,7 +141,10 @@ function typed(error: unknown): Error {
   return new FatalStorageError(`the log cannot be opened: ${errorText(error)}`, { cause: error });
 }
 
-/** Checks that both directories belong to this data set and to each other. Marks new ones as belonging to it. */
+/**
+ * Checks that both directories belong to this data set and to each other. Marks new directories as belonging to this
+ * data set.
+ */
 async function checkDirectories(opening: Opening, rows: ReadonlyMap<string, Uint8Array>): Promise<void> {
   const { files, walDir, dataDir, dataSetId } = opening.options;
   const present = (await files.list(walDir)).filter(isSegmentFileName);
@@ -231,7 +234,7 @@ class Progress {
 
 /**
  * Makes everything that recovery has read durable. Also clears the headers of a torn frame (a write that a crash has
- * interrupted), so that no later scan finds it.
+ * interrupted), so that no later scan finds that frame.
  */
 async function syncRecoveredLog(opening: Opening, found: ScanResult): Promise<void> {
   const { watch, segments } = opening;
