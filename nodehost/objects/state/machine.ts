@@ -3,9 +3,9 @@
  * its tasks (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
  *
  * Invariants: an outcome "fits", and is applied, only if its object still has the revision on which the commands ran,
- * none of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last
- * change, so an object that was removed and made again never repeats a revision from before its removal. States are
- * never changed in place.
+ * none of the outcome's calls has an answer already, and all of the outcome's tasks exist. A revision is the log index
+ * of an object's last change, so an object that was removed and made again never repeats a revision from before its
+ * removal. States are never changed in place.
  */
 
 import { crc32 } from "node:zlib";
@@ -102,7 +102,7 @@ import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } fr
 
 /**
  * The result of an entry that was applied in full. If some of an entry's outcomes were rejected instead, because they
- * no longer fit the state, `Result.value` is their number and `Result.data` has their positions.
+ * no longer fit the state, `Result.value` is the number of rejected outcomes and `Result.data` has their positions.
  */
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
@@ -116,21 +116,21 @@ const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
  */
 interface EntryRule {
   /**
-   * The feature that the entry requires. A shard whose feature level lacks it treats the entry as malformed. Default:
-   * every shard applies the entry.
+   * The feature that the entry requires. If a shard's feature level lacks this feature, the shard treats the entry as
+   * malformed. Default: every shard applies the entry.
    */
   readonly needs?: ShardFeature;
   /**
    * Whether a shard that is frozen for a split (split.ts) applies the entry. Default: never.
-   * - "all": always. Such an entry either changes nothing that a child inherits, or it seals the shard, which makes the
-   *   inherited state final.
+   * - "all": always. Such an entry either leaves the state that a child inherits unchanged, or seals the shard. Sealing
+   *   makes the inherited state final.
    * - "own": only while the shard is emptying its outbox, and only if the entry belongs to a delivery of messages from
    *   the shard to itself.
    */
   readonly frozen?: "all" | "own";
   /**
-   * Marks a maintenance entry, which is accepted even on a full disk. Its size is bounded by what the shard already
-   * stores, and without it the shard would stall or repeat work.
+   * Marks a maintenance entry, which is accepted even on a full disk. The entry's size is bounded by what the shard
+   * already stores, and without the entry the shard would stall or repeat work.
    */
   readonly isUpkeep?: true;
   /** Applies the entry. `r` is positioned just after the kind byte. Returning nothing means `ALL_APPLIED`. */
@@ -160,12 +160,17 @@ export interface MachineListener extends TaskListener {
   onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state, or a new feature level has replaced all tasks. */
   onRestored(): void;
-  /** Called when an entry has frozen, thawed or retired the shard for a split, or has resumed it after a restore. */
+  /**
+   * Called when an entry has frozen, thawed or retired the shard for a split, or has resumed the shard after a restore.
+   */
   onShardState(): void;
   onClosed(): void;
 }
 
-/** The heap overhead of each task, sent message and client with stored answers, on top of its counted size. */
+/**
+ * The heap overhead of one item, on top of its counted size. An item is a task, a sent message, or a client that has
+ * stored answers.
+ */
 const WORK_HEAP_BYTES = 300;
 /**
  * Estimates the cost of replaying the log, in bytes. `outcomeBytes` is added for each outcome. `coldBytes` is added too
@@ -185,7 +190,7 @@ export abstract class ShardMachine {
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
   readonly #cache: SlotCache;
-  /** The tables of an in-memory state machine. In an on-disk state machine they stay empty. */
+  /** The tables that an in-memory state machine uses. In an on-disk state machine, these tables stay empty. */
   #memory: MemoryTables;
   #data: ShardData;
   #answers = new Answers();
@@ -215,7 +220,10 @@ export abstract class ShardMachine {
     return this.#index;
   }
 
-  /** The feature level of the shard. Nothing of a higher level may be written to its log or into a state. */
+  /**
+   * The feature level of the shard. Nothing that needs a higher level may be written to the shard's log or into a
+   * state.
+   */
   get level(): number {
     return this.#level;
   }
@@ -263,7 +271,7 @@ export abstract class ShardMachine {
     return this.#givenUp;
   }
 
-  /** Number of the last accepted message, by sending shard. */
+  /** For each sending shard, the number of the last message that was accepted from it. */
   get received(): ReadonlyMap<number, number> {
     return this.#received;
   }
@@ -299,7 +307,8 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Counts, by type, the objects that no replica can serve, because a version newer than any replica's code wrote them.
+   * Counts, by type, the objects that no replica can serve. These objects were written by a version that is newer than
+   * the code of every replica.
    */
   newerObjects(): [type: string, count: number][] {
     return [...this.definitions.keys()].flatMap((type): [string, number][] => {
@@ -315,7 +324,8 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Estimates the heap used by tasks, sent messages and stored answers, which stay in memory even in a shard on disk.
+   * Estimates the heap used by tasks, sent messages and stored answers. All three stay in memory even in an on-disk
+   * shard.
    */
   protected workBytes(): number {
     const { tasks, outbox, answers } = this;
@@ -347,7 +357,7 @@ export abstract class ShardMachine {
     return this.#data.tables.objects.get(type, key);
   }
 
-  /** Up to `limit` keys after `after`. */
+  /** Returns up to `limit` keys of objects of this type, starting after the key `after`. */
   keys(type: string, after: string | undefined, limit: number): readonly string[] {
     return this.#data.tables.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
   }
@@ -678,10 +688,16 @@ export abstract class ShardMachine {
     return 0;
   }
 
-  /** Throws the error of the last read that hit corrupt data, if any did since `damagedReads` had the given value. */
+  /**
+   * Throws if a read has hit corrupt data since the `damagedReads` counter had the given value. The thrown error is the
+   * error of the last such read.
+   */
   throwIfDamaged(_damagedReads: number): void {}
 
-  /** Runs a read. The query must be a function from this process, which is called while the state is safe to read. */
+  /**
+   * Runs a read. The query must be a function from this process. The function is called while the state is safe to
+   * read.
+   */
   lookup(query: unknown): unknown {
     if (typeof query === "function") return query(this);
     throw new OpError("DL_ERR_INVALID_OPERATION", "this shard holds objects: call their queries");
@@ -754,8 +770,8 @@ export abstract class ShardMachine {
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
     this.#holds = head.holds;
-    // Suspects are tasks that ran when a process crashed. Keep only this shard's own: after a split, a child's first
-    // snapshot also lists the suspects of its sibling.
+    // Suspects are tasks that ran when a process crashed. Keep only this shard's suspects: after a split, a child's
+    // first snapshot also lists the suspects of its sibling.
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
@@ -798,8 +814,8 @@ export abstract class ShardMachine {
   }
 
   /**
-   * Hashes the state as it is at the time of the call, by adding the hashes of all parts. It calls `nextStep` in
-   * between, so that other work can run.
+   * Hashes the state as it is at the time of the call, by adding the hashes of all parts. Calls `nextStep` from time to
+   * time while hashing, so that other work can run.
    */
   async [HASH_IN_STEPS](nextStep: NextStep): Promise<string> {
     const { objects, rows } = this.#data.tables;

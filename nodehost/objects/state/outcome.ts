@@ -16,7 +16,7 @@
  *   bound    a call from `BoundOutcomes` on. A client that is not "" is followed by text caller and u8 1 if it is
  *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
  *   answer   u8 kind, text code, bytes of the value
- *   state    u8 StateChange, varint size, bytes: changes in a row (draft.ts), or the whole state (value.ts)
+ *   state    u8 StateChange, varint size, bytes: consecutive changes (draft.ts), or the whole state (value.ts)
  *
  * Each kind of entry includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`, `DataOutcomes`,
  * `TaskOutcomes`, `AlarmOutcomes`.
@@ -37,7 +37,8 @@ import { readTaskResult, type TaskResult } from "./task-store.js";
 /** The ways in which a run of a method can end: it returns, throws a `Refusal`, fails, or has wrong arguments. */
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 /**
- * What an outcome does to the state: nothing, applies changes to it, replaces the whole state, or removes the object.
+ * What an outcome does to the state. The outcome leaves the state unchanged, applies changes to the state, replaces the
+ * whole state, or removes the object.
  */
 export const StateChange = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
 
@@ -49,9 +50,9 @@ export interface Answer {
   /** Code of a refusal, or the text of a failure. */
   readonly code: string;
   readonly value: Uint8Array;
-  /** The exception of the application, for operators. It is not part of an entry. */
+  /** The exception that the application threw, for operators. It is not stored in the log entry. */
   readonly thrown?: { readonly text: string; readonly stack: string };
-  /** The thrown value itself, for `onError`. It is not part of an entry either. */
+  /** The thrown value itself, for `onError`. It is not stored in the log entry. */
   readonly error?: unknown;
 }
 
@@ -69,18 +70,20 @@ export interface CallResult {
 export interface Outcome {
   readonly type: string;
   readonly key: string;
-  /** The object's revision (the log index of its last change) when the first command ran; 0 if it did not exist. */
+  /**
+   * The object's revision (the log index of its last change) when the first command ran; 0 if the object did not exist.
+   */
   readonly revision: number;
   /** Version of the definition that ran. */
   readonly version: number;
   readonly calls: readonly CallResult[];
   readonly tasks: readonly TaskResult[];
   readonly sent: readonly Envelope[];
-  /** The new alarm. `null` clears it, `undefined` leaves it. */
+  /** The new alarm. `null` clears the alarm, and `undefined` leaves the alarm unchanged. */
   readonly alarmMs: number | null | undefined;
   /**
-   * The type version under which the new alarm is stored, and the seed from which the ids of the work that the alarm
-   * creates are derived (provenance.ts). From feature level 4 on.
+   * The type version under which the new alarm is stored, and the alarm's seed (provenance.ts). When the alarm creates
+   * work, the ids of that work derive from this seed. Used from feature level 4 on.
    */
   readonly alarmProvenance?: Provenance | undefined;
   /** Changes of collections and indexes. From feature level 3 on, and only together with a change of the state. */
@@ -97,9 +100,9 @@ export interface Outcome {
 type Source = Pick<AnsweredCall, "client" | "caller" | "isKeyed">;
 
 /**
- * A call of an applied entry, with its answer. Like `StoredObject`, it is a class and not an object literal, because V8
- * would pretenure the literal: it would allocate all later objects from that literal directly in the old generation of
- * the heap.
+ * A call of an applied entry, with its answer. Like `StoredObject`, this is a class and not an object literal, because
+ * V8 would pretenure the literal. That is, V8 would allocate all later objects from that literal directly in the old
+ * generation of the heap.
  */
 export class AnsweredCall implements CallId {
   readonly client: string;
@@ -271,8 +274,8 @@ export class EntryReader {
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
 /**
- * A function that applies one outcome. It may read its state change from `reader` up to the offset `end`. Returns false
- * if the outcome no longer fits the state.
+ * A function that applies one outcome. The function may read the outcome's state change from `reader` up to the offset
+ * `end`. Returns false if the outcome no longer fits the state.
  */
 export type OutcomeApplier = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
 
@@ -291,13 +294,13 @@ export function resultOf({ kind, code, value }: Answer, index: number): ObjectAn
 
 /** Ties an answer to its caller and its call. */
 export interface AnswerBinding {
-  /** "" for callers without a name. */
+  /** The name of the caller, or "" for a caller without a name. */
   readonly caller: string;
   readonly fingerprint: number;
   /**
    * True for a call that is treated as having an idempotency key, judging by its deadline (`KEYED_MS` in answers.ts).
-   * An answer is normally kept until its client confirms it. The client of such a call never confirms the answer, which
-   * is therefore kept for minutes.
+   * An answer is normally kept until its client confirms it. But the client of a keyed call never confirms the answer,
+   * so the answer is kept for minutes.
    */
   readonly isKeyed: boolean;
 }

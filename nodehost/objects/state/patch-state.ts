@@ -1,7 +1,7 @@
 /**
  * Applies the changes of draft.ts directly to an encoded state, so that a follower neither decodes nor encodes a cold
- * object (one whose decoded state is not cached). It handles only changes that replace existing fields and elements. An
- * encoded state is a string with one character per byte.
+ * object (one whose decoded state is not cached). Patching handles only changes that replace existing fields and
+ * elements. An encoded state is a string with one character per byte.
  *
  * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between
  * patching and `readChanges` by the content of its own cache, so any difference would make replicas diverge.
@@ -17,8 +17,8 @@ import { Op } from "./draft.js";
 const PASSES_MAX = 4;
 
 /**
- * Applies the changes up to the offset `end` to an encoded state, and returns the new encoding. If it cannot apply
- * them, it returns undefined and rewinds `changes`.
+ * Reads `changes` up to the offset `end`, applies them to an encoded state, and returns the new encoding. If the
+ * changes cannot be applied, returns undefined and rewinds `changes`.
  */
 export function patchState(encoded: string, changes: ValueReader, end: number): string | undefined {
   const start = changes.offset;

@@ -1,6 +1,6 @@
 /**
- * The provenance of stored work, such as a task, a timer or a sent message: the type version under which it was stored,
- * and a seed for ids. From feature level 4 on.
+ * The provenance of stored work, such as a task, a timer or a sent message: the type version under which the work was
+ * stored, and a seed for ids. Provenance exists from feature level 4 on.
  *
  *   provenance  varint version, text seed
  *
@@ -9,22 +9,25 @@
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 
-/** Where a stored task comes from: the version of its object type at that time, and the seed of its ids. */
+/**
+ * Where a stored task comes from: the version that its object type had when the task was stored, and the seed of its
+ * ids.
+ */
 export interface Provenance {
   /** The version that the receiving object type had when the task was stored. 0 if that is not known. */
   readonly version: number;
   /**
    * The seed for the work that this task creates (run/work-ids.ts). It determines the ids of the task's effects, and
-   * the seeds of its timers, alarms and messages. If it is "", those ids and seeds are random. The exception is an
-   * effect's `done` or `failed` handler, which ignores this field and uses the effect's id as its seed.
+   * the seeds of its timers, alarms and messages. If the seed is "", those ids and seeds are random. The exception is
+   * an effect's `done` or `failed` handler, which ignores this field and uses the effect's id as its seed.
    */
   readonly seed: string;
 }
 
-/** The bit in a task's stored kind that says that a provenance follows. */
+/** This bit is set in a task's stored kind if a provenance follows the kind. */
 export const HAS_PROVENANCE = 0x80;
 
-/** The seed of a timer or alarm that was stored without one. */
+/** Derives a seed for a timer or alarm that was stored without a seed. */
 export function legacyTimerSeed(name: string, timeMs: number): string {
   return `${timeMs} ${name}`;
 }

@@ -15,12 +15,13 @@
  *   counters "ids" → the last number given out
  *
  * Invariants:
- * - The number of a collection, of an index or a type's indexes, or of an object's incarnation is never used again. So
- *   rows that wait to be removed are invisible.
+ * - A number is never used again once it has identified a collection, an index, a type's indexes, or an object's
+ *   incarnation. So rows that wait to be removed are invisible.
  * - While a type has indexes, every object that changes gets its index entries in the same step. The other objects get
- *   theirs from the index build (the "fill").
- * - At level 3, an outcome that names other indexes restarts the build of all indexes of its type. An outcome of an
- *   older version than the indexes does not fit, and is not applied.
+ *   their index entries from the index build (the "fill").
+ * - At level 3, if an outcome names indexes that differ from the stored ones, the build of all indexes of its type
+ *   restarts. If an outcome's version is older than the version of the indexes, the outcome does not fit, and is not
+ *   applied.
  */
 import {
   advanceAppendCounter,
@@ -64,17 +65,23 @@ import { TIMERS, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
 
 /**
- * Limits on the rows that one entry removes. A sweep of garbage removes at most `SWEPT_ROWS`. A discarded collection is
- * removed immediately if it has at most `ROWS_REMOVED_INLINE` rows, and otherwise becomes garbage. The same number
- * limits how many timers of a removed object are deleted immediately. All replicas must apply an entry alike, so these
+ * The maximum number of rows that one sweep of garbage removes. All replicas must apply an entry alike, so this limit
  * must never change.
  */
 const SWEPT_ROWS = 2048;
+/**
+ * A discarded collection is removed immediately if it has at most this many rows. A larger collection becomes garbage.
+ * The same number limits how many timers of a removed object are deleted immediately. All replicas must apply an entry
+ * alike, so this limit must never change.
+ */
 const ROWS_REMOVED_INLINE = 16;
 /** The key range of an index's real values. It excludes the markers of objects whose value could not be calculated. */
 const VALUES: KeyRange = { from: rangeWithPrefix(INDEX_FAILURE_MARKER).to };
 
-/** The two tables of a shard: its objects, and its rows, which hold collections, index entries, timers and more. */
+/**
+ * The two tables of a shard: the table of objects and the table of rows. The rows hold collections, index entries,
+ * timers and more.
+ */
 export interface Tables {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
@@ -99,9 +106,10 @@ export interface LegacyIndexState extends IndexDeclaration {
   readonly filled: number;
   /**
    * The number of objects that the build has left out, for example because an index function or `migrate` threw or an
-   * index value was invalid, and the first such error.
+   * index value was invalid.
    */
   readonly failed: number;
+  /** The first error for which the build has left an object out. */
   readonly error: string;
 }
 
@@ -109,8 +117,8 @@ export interface LegacyIndexState extends IndexDeclaration {
 type Rows = Pick<CollectionHead, "id" | "size" | "last">;
 
 /**
- * The rows of one collection that an import has uploaded before it writes their object. `parts` counts the log entries
- * that have brought them so far.
+ * The rows that an import has uploaded for one collection, before it writes the collection's object. `parts` counts the
+ * log entries that have carried these rows so far.
  */
 export interface StagedRows extends Rows {
   readonly parts: number;
@@ -249,9 +257,10 @@ export class ShardData {
   }
 
   /**
-   * Says whether an outcome that code of this `version` has produced may change an object of the type. It may not if
-   * the shard is at feature level 3 and a newer version has declared the type's indexes, or if it refers to uploaded
-   * ("staged") rows whose number of parts differs from what the shard has.
+   * True if an outcome may change an object of the type. `version` is the version of the code that produced the
+   * outcome. There are two cases in which the result is false. First, the shard is at feature level 3, and a newer
+   * version has declared the type's indexes. Second, the outcome refers to uploaded ("staged") rows, and its number of
+   * parts differs from the number that the shard has.
    */
   fits(type: string, version: number, data: DataChanges | undefined): boolean {
     if (data === undefined && this.#indexes.size === 0) return true;
@@ -320,8 +329,8 @@ export class ShardData {
   }
 
   /**
-   * Applies one page of an index build, at feature level 3 only. It skips an object that has changed since the page was
-   * read, because that change has already indexed it.
+   * Applies one page of an index build, at feature level 3 only. If an object has changed since the page was read, the
+   * object is skipped, because that change has already indexed it.
    */
   fill({ type, id, from, next, objects, ...declaration }: LegacyIndexBuildPage): void {
     if (this.#keepsVersions) return;
@@ -365,7 +374,7 @@ export class ShardData {
     }
   }
 
-  /** Marks the segments of a change log that was turned off as garbage, for later sweeps to remove. */
+  /** After a change log was turned off, marks its segments as garbage, for later sweeps to remove. */
   discardChanges({ keyStart }: ChangeLog): void {
     this.#addGarbage(CHANGES, keyStart);
   }

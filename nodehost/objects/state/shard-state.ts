@@ -1,5 +1,6 @@
 /**
- * The states of a shard. They are replicated, and only entries change them. run/gate.ts says what may run in each.
+ * The states of a shard. A shard's state is replicated, and only log entries change it. run/gate.ts says what may run
+ * in each state.
  *
  *   copy of a backup                          child of a split
  *          │                                         │
@@ -9,9 +10,9 @@
  *                                  thaw
  *
  * A shard that is created from a backup (`restore --as`) is paused until an operator resumes it, because the original
- * may have run its tasks already. The pause is stored in the map of received message numbers, under shard 0, which
- * never sends. That way it fits into the snapshots of every version, and a `rewind` entry that lowers shard 0's number
- * ends the pause. The phases of a frozen shard are in split.ts.
+ * shard may have run the same tasks already. The pause is stored in the map of received message numbers, under shard 0,
+ * which never sends. That way the pause fits into the snapshots of every version, and a `rewind` entry that lowers
+ * shard 0's number ends the pause. The phases of a frozen shard are in split.ts.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { rewindEntry } from "./entry.js";
@@ -28,7 +29,8 @@ const PAUSE_SENDER = MASTER_SHARD;
 const PauseState = { Running: 0, Paused: 1 } as const;
 /**
  * A shard that `restore --as` creates from a backup is paused until an operator resumes it. The pause is stored as this
- * key and value in the shard's `received` map, which otherwise has the last message number from each sending shard.
+ * key and value in the shard's `received` map. The map's other entries have the last message number from each sending
+ * shard.
  */
 export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 

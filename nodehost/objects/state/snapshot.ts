@@ -1,8 +1,8 @@
 /**
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
  * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts), row or
- * effect that was given up (given-up.ts), in this order. Objects and rows have no order among themselves, so the
- * snapshots of equal replicas may differ.
+ * effect that was given up (given-up.ts), in this order. The objects are in no particular order, and neither are the
+ * rows, so the snapshots of equal replicas may differ.
  *
  *   head    u8 version (1 to 6); varints: log index, time, last task id, last message number; varint count, each a
  *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
@@ -12,12 +12,12 @@
  *           log (change-log.ts); from version 5 the state of its last split (split.ts), if it has had one
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
- * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It
- * writes version 4 while it lists effects that were given up, and version 5 once it has had a part in a split. It
- * writes version 6 while its change log is on.
+ * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It writes
+ * version 4 while it lists effects that were given up, and version 5 once it has taken part in a split. It writes
+ * version 6 while its change log is on.
  *
- * The first snapshot of a child is written before the number of frames in each part is known. Its head has
- * `UNKNOWN_FRAME_COUNT` for each, and an empty frame ends each part.
+ * After a split, a child's first snapshot is written before the number of frames in each part is known. Its head has
+ * `UNKNOWN_FRAME_COUNT` for each part, and an empty frame ends each part.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -53,8 +53,8 @@ export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp
 /** The name of one part of a snapshot. */
 export type Section = (typeof SECTIONS)[number];
 /**
- * The value that a snapshot's head gives as a section's number of frames, if that number is not known yet. An empty
- * frame ends such a section.
+ * If the number of frames in a section is not known yet, the snapshot's head gives this value instead. An empty frame
+ * ends such a section.
  */
 export const UNKNOWN_FRAME_COUNT = { length: Number.MAX_SAFE_INTEGER } as const;
 /** A frame of length 0. It ends a section whose number of frames is `UNKNOWN_FRAME_COUNT`. */
@@ -66,7 +66,7 @@ export interface SnapshotHead {
   readonly timeMs: number;
   readonly lastTaskId: number;
   readonly lastNumber: number;
-  /** Number of the last accepted message, by sending shard. */
+  /** For each sending shard, the number of the last message that was accepted from it. */
   readonly received: ReadonlyMap<number, number>;
   /** For each object type, the highest version that has written a state. */
   readonly written: Versions;
@@ -189,18 +189,18 @@ export function readRow(r: ValueReader): Entry<string> {
 /** Reads one snapshot frame. `r` is a reader over `content`, whose bytes stay valid after the call. */
 type ReadPart = (r: ValueReader, version: number, content: Uint8Array) => void;
 
-/** One callback for each kind of snapshot frame, which reads a frame of that kind. */
+/** The callbacks that read snapshot frames, one for each kind of frame. */
 export type SnapshotReaders = Readonly<Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", ReadPart>>;
 
 /**
- * Reads the content of a snapshot frame, which it receives as in `FrameListener.onFrame`. It must check that it
- * consumes exactly the range from `start` to `end`.
+ * Reads the content of a snapshot frame. The arguments have the same meaning as in `FrameListener.onFrame`. The
+ * function must check that it consumes exactly the range from `start` to `end`.
  */
 type ReadFrame = (bytes: Buffer, start: number, end: number) => void;
 
 /**
- * Like `SnapshotReaders`, but with `objectFrame` instead of `object`, which avoids allocating a view and a reader for
- * each object.
+ * Like `SnapshotReaders`, but with `objectFrame` instead of `object`. `objectFrame` avoids allocating a view and a
+ * reader for each object.
  */
 export type BulkSnapshotReaders = Omit<SnapshotReaders, "object"> & { readonly objectFrame: ReadFrame };
 
@@ -247,13 +247,16 @@ export async function readSnapshot(
 export interface FrameListener {
   onHead(head: HeadView): void;
   /**
-   * Called for each frame. Its content, without the length prefix, lies from `start` to `end`. `bytes` contains several
-   * frames, and stays valid after the call.
+   * Called for each frame. The frame's content, without the length prefix, lies in `bytes` from `start` to `end`.
+   * `bytes` contains several frames, and stays valid after the call.
    */
   onFrame(section: Section, bytes: Buffer, start: number, end: number): void;
 }
 
-/** Cuts the bytes of a snapshot into frames, and knows to which part each belongs. The methods throw MalformedError. */
+/**
+ * Cuts the bytes of a snapshot into frames, and tracks the section to which each frame belongs. The methods throw
+ * MalformedError.
+ */
 export class SnapshotFrames {
   readonly #listener: FrameListener;
   #head: HeadView | undefined;

@@ -10,8 +10,8 @@
  *           is sealed, and was so at level 5 or higher, varint that level
  *   children  varint count, each a varint shard and a varint first slot
  *
- * Invariants: only an entry ends a freeze, never a timer. From the seal on, nothing changes that a child inherits. The
- * split id never goes back, so a request that arrives late changes nothing. A retired shard stays retired.
+ * Invariants: only an entry ends a freeze, never a timer. From the seal on, the state that a child inherits does not
+ * change. The split id never goes back, so a request that arrives late changes nothing. A retired shard stays retired.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { slotOf } from "../../../shared/codec/slots.js";
@@ -36,8 +36,8 @@ export const SplitPhase = {
 /** A shard's replicated record of its current or last split. `phase` is a `SplitPhase`. */
 export interface SplitState {
   /**
-   * The id of the last split that created the shard, or for which the shard has applied a freeze, thaw or retire entry;
-   * 0 if there was none.
+   * The id of the last split that involved the shard, or 0 if there was none. A split involves the shard if it created
+   * the shard, or if the shard has applied a freeze, thaw or retire entry for that split.
    */
   readonly splitId: number;
   readonly phase: number;
@@ -46,7 +46,9 @@ export interface SplitState {
    * itself.
    */
   readonly shardId: ShardId;
-  /** The log index at which the shard was sealed: from there on, nothing changes that a child inherits. */
+  /**
+   * The log index at which the shard was sealed. From that index on, the state that a child inherits does not change.
+   */
   readonly sealedIndex: number;
   /**
    * The type versions that the replicas had announced at the sealed index. This is a copy, because the live
@@ -92,12 +94,17 @@ export function isDeliveryToSelf(split: SplitState, r: ValueReader): boolean {
   return acceptsMessagesFrom(split, from);
 }
 
-/** True unless the shard is frozen for a split. While it empties its outbox, it still accepts its own messages. */
+/**
+ * True if the shard accepts messages from shard `from`. A shard that is frozen for a split accepts none, with one
+ * exception: while it empties its outbox, it still accepts its own messages.
+ */
 export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardId): boolean {
   return phase === SplitPhase.Open || (phase === SplitPhase.Draining && from === shardId);
 }
 
-/** The state after a freeze, thaw or retire entry. It is the same object if the entry changes nothing. */
+/**
+ * Returns the split state after a freeze, thaw or retire entry. Returns `split` itself if the entry changes nothing.
+ */
 export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
@@ -115,7 +122,9 @@ export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, 
   return { ...NEVER_SPLIT, splitId, phase: SplitPhase.Retired, sealedIndex: split.sealedIndex, children };
 }
 
-/** True if the shard is sealed for the split with this id, so that nothing changes that a child inherits. */
+/**
+ * True if the shard is sealed for the split with this id, so that the state that a child inherits no longer changes.
+ */
 export function isSealedBy({ phase, splitId }: SplitState, id: number): boolean {
   return phase === SplitPhase.Sealed && splitId === id;
 }
@@ -124,16 +133,16 @@ export function isRetired({ split }: { readonly split: SplitState }): boolean {
   return split.phase === SplitPhase.Retired;
 }
 
-/** The child of a retired shard that now owns this key. */
+/** For a retired shard, returns the child that now owns this key. */
 export function childOf({ children }: SplitState, key: string): ShardId {
   const slot = slotOf(key);
   return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;
 }
 
 /**
- * Converts an inherited replica id to the id that the child of a split stores, which cannot be mistaken for one of the
- * child's own replicas. The child inherits claims (which replica runs an effect) and announcements of type versions,
- * and these name replicas of its parent or of an earlier ancestor.
+ * Converts an inherited replica id to the id that the child of a split stores. The stored id cannot be mistaken for the
+ * id of one of the child's own replicas. The child inherits claims (which replica runs an effect) and announcements of
+ * type versions, and these name replicas of its parent or of an earlier ancestor.
  */
 export function toInheritedReplicaId(replicaId: number): number {
   return replicaId === 0 || isInheritedReplicaId(replicaId) ? replicaId : INHERITED_RUNNER + replicaId;

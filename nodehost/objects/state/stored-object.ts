@@ -20,7 +20,7 @@ import { memoryOf } from "../table/heap-size.js";
 import type { ObjectCodec } from "../table/object-table.js";
 import { type Entry, latin1Of, type ValueCodec } from "../table/port.js";
 
-/** A state up to this size stays encoded until it is used. A larger one gains little from that. */
+/** A state up to this size stays encoded until it is used. A larger state gains little from staying encoded. */
 const LAZY_BYTES_MAX = 4_096;
 
 type Head = Pick<StoredObject, "type" | "key" | "revision" | "version" | "size">;
@@ -36,8 +36,8 @@ export class StoredObject {
   readonly type: string;
   readonly key: string;
   /**
-   * The decoded state. Until `state` is first read, it may instead be the encoded state, as a string with one character
-   * per byte.
+   * The decoded state. Until `state` is first read, this field may instead hold the encoded state, as a string with one
+   * character per byte.
    */
   content: StateContainer | string;
   readonly revision: number;
@@ -46,8 +46,8 @@ export class StoredObject {
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
   /**
-   * References to its collections, index entries and incarnation. Undefined if it has none, as always below feature
-   * level 3.
+   * References to the object's collections, index entries and incarnation. Undefined if the object has none of these,
+   * which is always the case below feature level 3.
    */
   readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
@@ -75,7 +75,7 @@ function readerOf(encoded: string): ValueReader {
 /** References to the rows of an object, so that a replica can remove them without the application. */
 export interface ObjectRefs {
   readonly collections: readonly CollectionHead[];
-  /** The keys of its index entries, without the object's key at their end. */
+  /** The keys of the object's index entries. The object's own key, which ends each of these keys, is left out. */
   readonly entries: readonly string[];
   /**
    * The id under which the object's timers, effects and replies are stored; 0 until it needs one. An object that is
@@ -83,8 +83,8 @@ export interface ObjectRefs {
    */
   readonly incarnation: number;
   /**
-   * See `baseVersionOf`. It is 0, which stands for the object's current version, until that version changes at feature
-   * level 4 or later.
+   * See `baseVersionOf`. The value 0 stands for the object's current version. The field stays 0 until the object's
+   * version changes at feature level 4 or later.
    */
   readonly baseVersion: number;
 }
@@ -106,8 +106,8 @@ export interface CollectionHead {
 }
 
 /**
- * Returns the type version that is assumed for the object's rows and tasks that store no version themselves. It is the
- * version that the object had when it got its first row or task, or when its shard reached feature level 4.
+ * Returns the type version to assume if one of the object's rows or tasks stores no version itself. This is the version
+ * that the object had when it got its first row or task, or when its shard reached feature level 4.
  */
 export function baseVersionOf(stored: StoredObject): number {
   return stored.refs?.baseVersion || stored.version;
@@ -149,7 +149,7 @@ interface Chunk extends Pick<Uint8Array, "buffer" | "byteOffset"> {
   readonly r: ValueReader;
 }
 
-/** An object from a snapshot whose body is still encoded. `prefix` is its type. */
+/** An object that was read from a snapshot. The object's body is still encoded, and `prefix` is its type. */
 export interface EncodedObject extends Entry<Uint8Array> {
   /** The decoded object would take at least this much of the heap. */
   readonly leastHeapBytes: number;
@@ -266,8 +266,8 @@ export function bytesOfRow(value: string): Uint8Array {
 
 /**
  * If a row stores the type version that wrote it, the row begins with this character. Most rows store no version,
- * because they have their object's base version (`baseVersionOf`). From feature level 4 on, any other row begins with
- * U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
+ * because they have their object's base version (`baseVersionOf`). From feature level 4 on, a row with any other
+ * version begins with U+00FF, the version in decimal digits, and a space. No encoded value begins like that.
  */
 const MARK = "\u00ff";
 
