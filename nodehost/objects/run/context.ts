@@ -97,9 +97,9 @@ function idsOf(running: MethodRun): TaskIdGenerator {
 }
 
 /**
- * Returns the provenance of a new task for an object of this type: the type's current version, and a seed for the ids
- * of the tasks that the new task will create in turn. The seed is derived from `name`, which says how the task is
- * created, for example `"schedule", label`. Without `name`, the task gets no seed.
+ * Returns the provenance of a new task for an object of this type: the type's current version, and a seed. The new task
+ * uses the seed for the ids of the tasks that it creates in turn. The seed is derived from `name`, which says how the
+ * task is created, for example `"schedule", label`. Without `name`, the task gets no seed.
  */
 function provenanceOf(running: MethodRun, type: string, ...name: readonly string[]): Provenance | undefined {
   const { level, definitions } = running.subject.machine;
@@ -180,8 +180,8 @@ function warnOfDelay({ method, subject, warnings }: MethodRun, what: string, tim
 }
 
 /**
- * Checks the time of an alarm, and returns it rounded up. Returns null, which means no alarm, for undefined. Throws
- * DL_ERR_INVALID_ARGUMENT.
+ * Checks the time of an alarm, and returns it rounded up. If the time is undefined, returns null, which means no alarm.
+ * Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function checkAlarmTime(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
   if (timeMs === undefined) return null;
@@ -323,9 +323,9 @@ function addTaskChange(
 }
 
 /**
- * True if an overdue timer of an expired object sets a next timer for a time before the expiry. The next timer then
- * keeps its time in the past instead of being moved to now. The reason is that it would have run before the expiry if
- * the first timer had run on time.
+ * True if an overdue timer of an expired object sets a new timer for a time before the expiry. The new timer then keeps
+ * its time in the past instead of being moved to now. The reason is that the new timer would have run before the expiry
+ * if the overdue timer had run on time.
  */
 function isBeforeExpiry({ invocation, subject }: MethodRun, timeMs: number): boolean {
   const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
@@ -340,7 +340,10 @@ function charge({ method, result }: MethodRun, bytes: number): void {
   result.sentBytes += bytes;
 }
 
-/** Called by `what`, which leads to a later timer, reply or effect result. Throws unless the object can receive it. */
+/**
+ * Called by `what`, a context function that leads to a later timer, reply or effect result. Throws unless the object
+ * can receive that timer, reply or result.
+ */
 function checkAwaits({ method, subject, draft, result }: MethodRun, what: string): void {
   draft.checkOpen();
   if (result.removed)
@@ -406,7 +409,7 @@ export function encodeCallValue(
   return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
 }
 
-/** Takes the bytes of the writer, or throws if they are too many. */
+/** Takes the writer's bytes, or throws if there are more than `bytesMax`. */
 export function takeBytesWithinLimit(bytesMax: number, writer: ValueWriter): Uint8Array {
   if (writer.length <= bytesMax) return writer.take();
   throw new Mistake(`${writer.what} has ${writer.length} bytes, at most ${bytesMax}`);

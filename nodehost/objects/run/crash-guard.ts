@@ -22,9 +22,9 @@ import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from ".
 
 /**
  * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, its other
- * tasks on that object fail without running. Once it has `STOPPED_OF_METHOD` stopped tasks in the whole shard, that
- * applies to all its tasks in the shard. Otherwise each of those tasks could crash two more hosts before it is stopped
- * too.
+ * tasks on that object fail without running. Once the method has `STOPPED_OF_METHOD` stopped tasks in the whole shard,
+ * all its tasks in the shard fail without running. Otherwise each of those tasks could crash two more hosts before it
+ * is stopped too.
  */
 const STOPPED_OF_OBJECT = 2;
 const STOPPED_OF_METHOD = 5;
@@ -36,7 +36,7 @@ export class CrashGuard {
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
   readonly #codes = new Map<string, number>();
-  /** The crash record that the previous process left for this shard, until it has been reported in the log. */
+  /** The crash record that the previous process left for this shard. Cleared once the crash is reported in the log. */
   #unreported: CrashRecord | undefined;
   readonly job: BackgroundJob;
 
@@ -63,8 +63,8 @@ export class CrashGuard {
 
   /**
    * Returns the task with its effective due time on this host. If the task has waited for a type version, and this host
-   * has that version, the task runs first. If it was stopped for crashing a host, and its code has changed since, it
-   * runs now.
+   * has that version, the task runs first. If the task was stopped for crashing a host, and its code has changed since,
+   * the task runs now.
    */
   scheduled<Given extends Task>(task: Given): Given {
     if (isAwaitedVersionAvailable(this.#replica.machine, task)) return { ...task, dueMs: 0 };

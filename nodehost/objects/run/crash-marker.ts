@@ -1,8 +1,8 @@
 /**
  * A file that names the task (such as an alarm, a message or an effect) that ran last and is not committed yet. A task
  * can crash its process in ways that leave no time to write anything, such as an exhausted heap, so the marker is
- * written before each task. The next process finds it and reports the task (crash-guard.ts). It is not flushed: a task
- * cannot crash the operating system.
+ * written before each task. The next process finds the marker and reports the task (crash-guard.ts). The file is not
+ * flushed, because a task cannot crash the operating system.
  *
  *   marker  u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
@@ -79,8 +79,8 @@ export class CrashMarker {
     try {
       writeSync(this.fd, this.#bytes, 0, MARKER_BYTES, 0);
     } catch {
-      // A full disk must not stop tasks. If a task then crashes this process without a marker, it also crashes the next
-      // host that runs it, and that host reports it.
+      // A full disk must not stop tasks. If a task then crashes this process without a marker, the task also crashes
+      // the next host that runs it, and that host reports the task.
     }
   }
 }

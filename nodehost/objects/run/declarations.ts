@@ -1,5 +1,6 @@
 /**
- * Derives from object definitions the indexes that a shard must maintain, and the versions that a replica announces.
+ * Derives two things from object definitions: the indexes that a shard must maintain, and the versions that a replica
+ * announces.
  */
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -30,11 +31,11 @@ export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Index
 }
 
 /**
- * Returns the versions that a replica announces: those of the types, and those of indexes under "type/index". A replica
- * with older versions becomes the runner (runner-election.ts).
+ * Returns the versions that a replica announces: the type versions, and the index versions under keys of the form
+ * "type/index". A replica with older versions becomes the runner (runner-election.ts).
  *
- * The indexes are included for a rolling restart that changes only an index. The replicas with the old code then keep
- * running the commands during the restart, so the shard switches to the new code only once.
+ * Index versions are included to support a rolling restart that changes only an index. The replicas with the old code
+ * then keep running the commands during the restart, so the shard switches to the new code only once.
  */
 export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
   const versions = new Map<string, number>();
@@ -54,7 +55,7 @@ export function versionsOfTypes(versions: Versions): [type: string, version: num
 }
 
 /**
- * False if no replica's definitions have this index in this version any more. The stored index is then about to be
+ * True if some replica's definitions still have this index in this version. If none do, the stored index is about to be
  * replaced.
  */
 export function isIndexInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {

@@ -1,7 +1,7 @@
 /**
- * Limits how many effects run concurrently on a host, over all its shards, and lets them finish when the host stops. An
- * attempt to run an effect occupies a concurrency slot from the moment at which the runner claims the effect until the
- * attempt ends or times out. Shards that wait for a slot are served round-robin.
+ * Limits how many effects run concurrently on a host, over all its shards, and lets the effects finish when the host
+ * stops. An attempt to run an effect takes a concurrency slot when the runner claims the effect. It keeps the slot
+ * until it ends or times out. Shards that wait for a slot are served round-robin.
  */
 import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -11,8 +11,8 @@ import type { EffectScopes } from "./effect-scope.js";
 import type { UnsentRequeues } from "./unsent-requeues.js";
 
 /**
- * One object may use this fraction of the host's limit for each effect (the lower of `eachMax` and `max`), so that its
- * hanging effects do not block other objects.
+ * One object may use this fraction of the host's limit for each effect (the lower of `eachMax` and `max`), so that the
+ * object's hanging effects do not block other objects.
  */
 const OBJECT_SHARE = 1 / 8;
 
@@ -22,11 +22,16 @@ const OBJECT_SHARE = 1 / 8;
  */
 const LOGGED = { lines: 20, perMs: 10_000 };
 
-/** The settings of an `EffectHost`. `max` limits all running effects, and `eachMax` those of one type and name. */
+/** The settings of an `EffectHost`. */
 export interface EffectHostOptions {
+  /** The limit on all running effects. */
   readonly max?: number | undefined;
+  /** The limit on the running effects that have the same object type and name. */
   readonly eachMax?: number | undefined;
-  /** Catches the errors that effects leave unhandled. Without it they reach the process, which is what tests want. */
+  /**
+   * Catches the errors that effects leave unhandled. If this option is unset, those errors reach the process, which is
+   * what tests want.
+   */
   readonly scopes?: EffectScopes;
   readonly unsent?: UnsentRequeues;
   /** The timers for the timeouts of attempts. Default: the replica's timers. */
@@ -45,7 +50,9 @@ export class EffectHost {
   readonly lease = new EffectLease();
   readonly #max: number;
   readonly #eachMax: number;
-  /** The concurrency slots in use, by object type and effect name. An attempt has one as soon as it is claimed. */
+  /**
+   * The concurrency slots in use, by object type and effect name. An attempt occupies a slot as soon as it is claimed.
+   */
   readonly #slots = new Map<string, number>();
   /** The shards that wait for a slot, ordered so that the shard that most recently got one comes last. */
   readonly #waiters = new Set<Waiter>();
@@ -95,7 +102,7 @@ export class EffectHost {
   release(effect: string): void {
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
     this.#running -= 1;
-    // If this effect has a `concurrency` limit, wake first the shard that has gone longest without a slot for it. The
+    // If this effect has a `concurrency` limit, first wake the shard that has gone longest without a slot for it. The
     // order of `#waiters` is not enough: a shard that keeps getting slots for other effects is always last there, and
     // would starve for this effect.
     const turns = this.#turns.get(effect);
@@ -131,7 +138,10 @@ export class EffectHost {
     return period.lines > LOGGED.lines ? undefined : leftOut;
   }
 
-  /** Resolves when all attempts have ended and been committed or abandoned. Returns undefined if that is already so. */
+  /**
+   * Resolves when all attempts have ended and been committed or abandoned. Returns undefined if there is nothing to
+   * wait for.
+   */
   idle(): Promise<void> | undefined {
     return this.#open === 0 ? undefined : new Promise((resolve) => this.#onIdle.push(resolve));
   }
@@ -151,7 +161,8 @@ export class EffectHost {
 }
 
 /**
- * How long the host of an effect attempt may be silent before the attempt is given up, unless `EffectLease` extends it.
+ * How long the host of an effect attempt may be silent before the attempt is given up, unless `EffectLease` extends
+ * this time.
  */
 export const LEASE_MS = 3_000;
 /**
@@ -161,7 +172,7 @@ export const LEASE_MS = 3_000;
 export const INHERITED_EXTRA_MS = 7_000;
 /**
  * The lease (`LEASE_MS`) grows by this multiple of the longest stall of the event loop, because the next attempt may
- * block for longer than the last.
+ * block for longer than the previous attempt did.
  */
 const STALL_FACTOR = 2;
 
@@ -177,8 +188,8 @@ export class EffectLease {
   /** When an effect was last found to block the event loop of this host. */
   blockedAtMs = Number.NEGATIVE_INFINITY;
   /**
-   * The recent stalls: the length `ms` of each, and until when it extends the lease. A stall is dropped if another one
-   * has at least the same `ms` and at least the same `untilMs`.
+   * The recent stalls. Each stall lasted `ms`, and extends the lease until `untilMs`. A stall is dropped if another
+   * stall has at least the same `ms` and at least the same `untilMs`.
    */
   #stalls: { readonly ms: number; readonly untilMs: number }[] = [];
 

@@ -1,6 +1,6 @@
 /**
- * Tracks which effect the process is running, also in the timers and promises that the effect has made. That serves two
- * purposes:
+ * Tracks which effect the process is running, including inside the timers and promises that the effect has created.
+ * That serves two purposes:
  * - An error that an effect leaves unhandled does not crash the process (process-guard.ts).
  * - An effect that blocks or exits is named in the crash marker file of its host (crash-guard.ts).
  */
@@ -70,16 +70,16 @@ export class EffectScopes {
   }
 
   /**
-   * Runs Drumline's own code outside the scope of the effect that has called it, so that unhandled errors in that code
-   * still crash the process.
+   * Leaves the calling effect's scope to run Drumline's own code, so that unhandled errors in that code still crash the
+   * process.
    */
   leave<T>(run: () => T): T {
     return this.#storage === undefined ? run() : this.#storage.run(undefined, run);
   }
 
   /**
-   * Sends heartbeats to the watchdog, so that it detects a blocked event loop, for as long as `isBusy` says that
-   * effects are running.
+   * Sends heartbeats to the watchdog for as long as `isBusy` says that effects are running. The heartbeats let the
+   * watchdog detect a blocked event loop.
    */
   watch(isBusy: () => boolean): void {
     const watchdog = this.#watchdog;
@@ -103,8 +103,8 @@ export class EffectScopes {
 
   /**
    * Reports an error that was left unhandled in an effect's async context. That context lives on in the connections and
-   * timers that the attempt has created. Once the attempt has ended, an error there is as likely to come from other
-   * application code, so the report names no object.
+   * timers that the attempt has created. Once the attempt has ended, an error in that context is as likely to come from
+   * other application code as from the effect, so the report names no object.
    */
   onStray({ what, task, number, state }: EffectAttemptScope, error: unknown, origin: string): void {
     const { logger, metrics } = this.#env;

@@ -6,8 +6,8 @@
  * wait. So no answer is sent before everything it depends on is committed: answers, refusals and failures alike are
  * part of the entry. If an outcome is stale, because another leader changed the object first, its commands run again.
  *
- * The commands of an expired object are set aside until the object is removed, or its overdue tasks have postponed the
- * expiry.
+ * The commands of an expired object are set aside until the object is removed, or until its overdue tasks have
+ * postponed the expiry.
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
@@ -62,8 +62,8 @@ const ENTRY_BYTES = 256 * 1024;
 /** Maximum number of commands of one object in one entry. */
 const CALLS_MAX = 512;
 /**
- * Maximum runs of a command whose outcome the state machine rejects as stale. The second run normally succeeds, so
- * reaching this limit points to a bug.
+ * How often a command runs at most, if the state machine keeps rejecting its outcome as stale. The second run normally
+ * succeeds, so reaching this limit points to a bug.
  */
 const RUNS_MAX = 20;
 const SWEEP_MS = 100;
@@ -71,9 +71,9 @@ const IDLE_QUEUES = 1024;
 /** The placeholder result with which a task is settled. Nobody reads it. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 /**
- * A placeholder answer for an effect that calls its own object after that object was removed. It becomes `removedError`
- * only after the outcome is committed. Until then, this replica may have found the object missing only because its
- * state was stale.
+ * A placeholder answer for an effect that calls its own object after that object was removed. The placeholder becomes
+ * `removedError` only after the outcome is committed. Until then, the object may merely appear to be missing because
+ * this replica's state is stale.
  */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
@@ -81,8 +81,8 @@ const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value }
 export type MethodCall = ObjectCall &
   EffectCallMessage & {
     /**
-     * Called just before a command runs, to check `authorize`. If it returns an error, the call fails immediately,
-     * although the state that the guard has seen may not be committed.
+     * Called just before a command runs, to check `authorize`. If the guard returns an error, the call fails
+     * immediately, although the guard may have seen uncommitted state.
      */
     readonly guard?: ((subject: Pick<MethodTarget, "state">) => OpError | undefined) | undefined;
   };
@@ -133,16 +133,14 @@ interface Pending {
   readonly arrival: Arrival;
   /** The call's index in its batch, by which the recipient identifies it. */
   readonly position: number;
-  /** False once it is settled: answered, failed, canceled or timed out. */
+  /** True until the command or task is settled: answered, failed, canceled or timed out. */
   open: boolean;
   /** The method's answer, set while the outcome is proposed. */
   answer: Answer | undefined;
   runs: number;
-  /**
-   * In whole milliseconds: `waitMs` is the time from the arrival to the last run, and `runMs` is the duration of that
-   * run.
-   */
+  /** The time from the arrival to the last run, in whole milliseconds. */
   waitMs: number;
+  /** The duration of the last run, in whole milliseconds. */
   runMs: number;
   /** Stops listening to the caller's signal. */
   unlisten: (() => void) | undefined;
@@ -176,8 +174,8 @@ export class Executor {
   readonly #turns: ShardQueue;
   readonly #wait: QueueLoadShedder;
   /**
-   * The tasks of the current `runTasks` call that must wait for capacity, either for the messages that they send or for
-   * their writes on this host, and the tasks queued behind them.
+   * The tasks of the current `runTasks` call that must wait for capacity, and the tasks queued behind them. A task
+   * waits for capacity either to send its messages or to write on this host.
    */
   #blocked = new Map<Task, Backpressure>();
   /**
@@ -433,7 +431,7 @@ export class Executor {
   }
 
   /**
-   * Returns the object's first command or task that is not settled, and rejects commands that would miss their
+   * Returns the object's first unsettled command or task. On the way, it rejects commands that would miss their
    * deadline.
    */
   #nextOf({ waiting }: Queue): Pending | undefined {
@@ -471,7 +469,7 @@ export class Executor {
 
   /**
    * Runs commands of one object until their outcomes fill an entry or the time `endMs` is reached. Returns undefined if
-   * none had to run.
+   * no command had to run.
    */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env, budgets } = this.#replica;
@@ -506,7 +504,7 @@ export class Executor {
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
 
-  /** Rejects a command that, if it ran now, would be applied after its caller had given up. */
+  /** Rejects a command if it is too late: run now, the command would be applied only after its caller had given up. */
   #rejectIfLate(pending: Pending, command: Command): boolean {
     // Without a host, as in `TestObjects`, the clock jumps and calls do not time out.
     if (this.#replica.slices === undefined) return false;
@@ -558,7 +556,10 @@ export class Executor {
     });
   }
 
-  /** Returns the stored answer of a call that has already run, or an error if it must not run. Otherwise undefined. */
+  /**
+   * Returns the stored answer of a call that has already run, or an error if the call must not run. Returns undefined
+   * if the call may run.
+   */
   #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
     const known = storedResult(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
@@ -602,7 +603,7 @@ export class Executor {
     const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
     // Propose an empty entry to advance the shard's time. Stored answers expire only through an entry, and if all
-    // commands are refused, it may be long until another entry comes.
+    // commands are refused, the next entry may not come for a long time.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
   }
@@ -790,8 +791,8 @@ function argumentBytesOf({ work }: Pending): number {
 }
 
 /**
- * True if `next` is a retry of a call in `calls`. The retry then waits until the first attempt is applied, and gets its
- * answer.
+ * True if `next` is a retry of a call in `calls`. The retry then waits until the original call is applied, and gets
+ * that call's answer.
  */
 function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   if (!("call" in next)) return false;

@@ -1,10 +1,11 @@
 /**
  * Keeps the details of a run that has thrown, for operators. Callers only learn the id of an exception.
  *
- * A failing alarm or message carries these details in its own error text, in the shard's state, so that they outlive
- * the host that ran it. Failed calls change no state: each host remembers its last ones in memory.
+ * A failing alarm or message carries these details in its own error text, in the shard's state, so that the details
+ * outlive the host that ran the task. Failed calls change no state, so each host remembers its latest failed calls in
+ * memory.
  *
- * Invariant: details leave a host only through operations that need the role `admin`. They are stored in the shard's
+ * Invariant: details leave a host only through operations that need the role `admin`. Details are stored in the shard's
  * state only from feature level 3 on, because a host of version 0.2 shows a task's whole error text to the role
  * `operate`.
  */
@@ -49,7 +50,7 @@ export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
   /**
-   * The effects without a `failed` handler that have failed permanently in shards below feature level 4. The host
+   * The effects that have failed permanently and have no `failed` handler, in shards below feature level 4. The host
    * remembers them here, because such shards cannot list them in their state.
    */
   readonly #givenUp: EncodedFailure[] = [];
@@ -102,7 +103,8 @@ export class Failures {
   }
 
   /**
-   * The remembered failures of these shards. The list includes failed effects, which clients before version 0.4 ignore.
+   * The remembered failures of these shards. The list includes failed effects, but clients before version 0.4 ignore
+   * those entries.
    */
   recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
     return [...this.#recent, ...this.#givenUp].filter(({ shardId }) => shardIds.includes(shardId));
@@ -144,8 +146,8 @@ function listOf(json: string): readonly unknown[] {
 
 /**
  * Returns the message of one of Drumline's own errors. For DL_ERR_INVALID_ARGUMENT it returns only the error's detail.
- * That error is also raised for a value that cannot be stored. Such a value is no argument, so the full message would
- * mislead.
+ * That error is also raised for a value that cannot be stored. Such a value is not an argument, so the full message
+ * would mislead.
  */
 export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
@@ -159,7 +161,7 @@ export function textOf(thrown: unknown): string {
 /** Returns the text of an exception and the application's frames of its stack, both truncated. */
 export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
-  // Find the frame from which Drumline has called the application's code. It and all later frames are dropped.
+  // Find the frame from which Drumline has called the application's code. That frame and all later ones are dropped.
   const own = frames.findIndex(
     (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
   );

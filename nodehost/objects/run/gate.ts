@@ -5,8 +5,8 @@
  * condition.
  *
  * The gate only decides, and the component that runs the activity acts on the verdict. Calls wait in waits.ts, and
- * tasks in the task scheduler. The state machine checks again when it applies an entry, because the shard may be frozen
- * for a split in between.
+ * tasks in the task scheduler. The state machine checks again when it applies an entry, because the shard may have been
+ * frozen for a split since the gate's verdict.
  */
 import { OpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -21,15 +21,15 @@ import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
 /**
  * A condition that can block an activity. Besides the shard's states (state/shard-state.ts), these are:
  * - expired: the object is past its expiry, and is not removed yet.
- * - tooNew: a newer version of the application than this host's has written the object or stored the task, as after a
- *   rollback.
+ * - tooNew: the object was written, or the task was stored, by a newer version of the application than this host has,
+ *   as after a rollback.
  * - full: the host has no space for more data. Commands and tasks that add nothing still run (deletions.ts).
  */
 export type BlockingCondition = Exclude<ShardState, "open"> | "expired" | "tooNew" | "full";
 
 /**
- * What happens to an activity. "forwarded": after a split, the child shard that owns the object's key runs it. "skips":
- * it runs, but leaves the object out.
+ * What happens to an activity. "forwarded": after a split, the activity runs on the child shard that owns the object's
+ * key. "skips": the activity runs, but leaves the object out.
  */
 export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
 
@@ -65,7 +65,7 @@ export const GATE = {
   // Background maintenance: building indexes, removing unreferenced rows, and committing the shard's time.
   upkeep:          row(["runs",  "waits",   "forwarded", "runs",  "skips",   "waits"]),
   // Operations (admin/shard-operations.ts). A `shardOperation` concerns many objects, as an import does, and an
-  // `objectOperation` one object. `control` covers the admin requests of splits and backups.
+  // `objectOperation` concerns one object. `control` covers the admin requests of splits and backups.
   shardOperation:  row(["runs",  "waits",   "refused",   "runs",  "runs",    "refused"]),
   objectOperation: row(["runs",  "waits",   "forwarded", "runs",  "runs",    "refused"]),
   status:          row(["runs",  "runs",    "refused",   "runs",  "runs",    "runs"]),
@@ -139,7 +139,7 @@ export function objectVersionBlockReason(
 
 /**
  * Throws DL_ERR_VERSION for a read of an object that a newer version of the type has written. The client then asks each
- * other replica once, because one may have that version.
+ * other replica once, because one of them may have that version.
  */
 export function checkNotTooNew(
   work: GatedActivity,
@@ -154,8 +154,8 @@ export function checkNotTooNew(
  * Returns the reason why the task must wait for a newer version of its type, or undefined if it may run. An effect does
  * not read its object, so only the version of the task matters for it.
  *
- * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. It is
- * not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
+ * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. The task
+ * is not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
 export function taskVersionBlockReason(
   { definitions }: Pick<ShardMachine, "definitions">,

@@ -1,8 +1,8 @@
 /**
- * Lowers the memory budgets of a host's shards when their stored answers, messages and effects would not fit into its
- * heap together. Each of these kinds gets a share of the heap that nothing else uses. Shards may take from that share
- * freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So a shard is
- * as full, relative to its budget, as its host is. A full shard refuses its largest users first.
+ * Lowers the memory budgets of a host's shards when their stored answers, messages and effects would not fit into the
+ * host's heap together. Each of these kinds of data gets a share of the otherwise unused heap. Shards may take from
+ * that share freely until it is used up. From then on, each shard's budget is proportional to what it already uses. So
+ * a shard is as full, relative to its budget, as its host is. A full shard refuses its largest users first.
  *
  * Invariant: these budgets affect only the runner's decisions, such as whether to accept new commands, messages and
  * effects. Applying an entry never depends on them, because replicas have different heaps.
@@ -26,8 +26,8 @@ interface Kind {
   readonly share: number;
   /**
    * A shard refuses all work only at two or three times its budget, which would not fit into the heap if `share` is
-   * large. Above the host's budget, its shards therefore get full this many times as fast as the host. For example,
-   * with 3, a host at 150% of its budget puts its shards at 250% of theirs. Default: 1.
+   * large. So once a host exceeds its budget, its shards get full `slope` times as fast as the host. For example, with
+   * 3, a host at 150% of its budget puts its shards at 250% of theirs. Default: 1.
    */
   readonly slope?: number;
   /** What counts against the budget of the shard. */
@@ -107,7 +107,7 @@ export interface Budgets {
   hostFullness(kind: ShardBudget): number;
   /** Size of the effects that commands have started, and that are not applied yet. */
   readonly proposedBytes: number;
-  /** Adds to `proposedBytes`. A negative size releases them. */
+  /** Adds to `proposedBytes`. A negative `bytes` releases that many bytes. */
   propose(bytes: number): void;
 }
 
@@ -169,7 +169,7 @@ export class HeapBudgets {
         budgets.proposedBytes += bytes;
         this.#proposedBytes += bytes;
         // Negative `bytes` mean that the proposal has settled. If it was applied, its effects are now in the state
-        // machine. The cached sum does not include them yet, so add them to it.
+        // machine. The cached sum does not include these effects yet, so add them.
         if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
       },
     };
