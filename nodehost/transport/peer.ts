@@ -5,8 +5,8 @@
  * - Nothing here waits or throws: messages that cannot be sent are dropped and counted.
  * - While the connection is being opened, messages are kept up to a limit. During backoff they are dropped.
  * - `unreachable` is reported once per failed or broken connection.
- * - Bytes that the receiver does not acknowledge in time break the connection. Otherwise a path that silently drops
- * packets would keep it open for many minutes.
+ * - The connection is broken off if the receiver does not acknowledge bytes in time. Without this timeout, the
+ *   connection would stay open for many minutes on a path that silently drops packets.
  */
 import { isIP } from "node:net";
 import { TLSSocket } from "node:tls";
@@ -38,11 +38,12 @@ export function dial(core: TransportCore, address: string, lane: Lane, owner: Co
  */
 export class Peer implements ConnectionOwner {
   readonly target: Target;
-  /** Set by the transport while this peer is in its list of peers to flush. */
+  /** True while this peer is in the transport's list of peers to flush. The transport sets this flag. */
   unflushed = false;
   /**
-   * Set by the transport while this peer is in its list of peers to flush after a delay, because a message was sent
-   * with the option `mayWait`. The flag does not prevent an earlier flush, and stays set until the delay ends.
+   * True while this peer is in the transport's list of peers to flush after a delay. The transport sets this flag when
+   * a message is sent with the option `mayWait`. The flag does not prevent an earlier flush, and stays set until the
+   * delay ends.
    */
   held = false;
   readonly #core: TransportCore;
@@ -126,8 +127,8 @@ export class Peer implements ConnectionOwner {
   }
 
   /**
-   * Returns the last measured round trip, and starts the next measurement (see Transport.roundTripMs). It sends an
-   * empty frame, which the receiver acknowledges immediately, whereas other frames are acknowledged after a delay.
+   * Returns the last measured round trip, and starts the next measurement (see Transport.roundTripMs). A measurement
+   * sends an empty frame. The receiver acknowledges empty frames immediately, but other frames only after a delay.
    */
   measure(): TimeMs | undefined {
     const connection = this.#connection;

@@ -52,7 +52,7 @@ export interface SnapshotHeader {
 export interface SnapshotChunks extends AsyncIterable<Uint8Array> {
   /**
    * Resumes a broken transfer: the first chunk begins at `offset`, because the bytes before it are already stored here.
-   * Call it before reading the first chunk. Undefined if the sender cannot resume.
+   * Call this method before reading the first chunk. The method is absent if the sender cannot resume.
    */
   goOnAt?(offset: number): void;
 }
@@ -65,8 +65,8 @@ export interface SnapshotRange {
 /** Receives events of a transport. */
 export interface TransportHandler {
   /**
-   * Messages of one frame, in order; none if the frame was a heartbeat. `durableSequence` is the sequence number of the
-   * last durable write to the sender's write-ahead log (WAL), at the time it sent the frame.
+   * Delivers the messages of one frame, in order. The list is empty if the frame was a heartbeat. `durableSequence` is
+   * the sequence number of the last durable write to the sender's write-ahead log (WAL), at the time it sent the frame.
    */
   onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void;
   /**
@@ -81,9 +81,9 @@ export interface TransportHandler {
   /** A connection that this host opened was accepted: messages to `target` go to `peer`. */
   onConnected?(target: Target, peer: Hello): void;
   /**
-   * A connection was refused, during the handshake or later, by the peer (`byPeer`) or by this host: different
-   * deployment or version, an error from `onHello`, or malformed bytes. `peer` is the target of an outgoing connection,
-   * or the host id of an incoming one. Called in addition to `onUnreachable`.
+   * The peer (if `byPeer` is true) or this host has refused a connection, during the handshake or later. The cause is a
+   * different deployment or version, an error from `onHello`, or malformed bytes. `peer` is the target of an outgoing
+   * connection, or the host id of an incoming one. Called in addition to `onUnreachable`.
    */
   onRefused?(peer: Target, error: OpError, byPeer: boolean): void;
   /**
@@ -99,7 +99,7 @@ export interface AddressBook {
   resolve(target: Target): string | undefined;
   /**
    * Adds an address from a handshake or from the masters' registry of hosts. If a host has announced several addresses,
-   * that of its highest incarnation wins.
+   * the address from its highest incarnation wins.
    */
   learn(hostId: HostId, raftAddress: string, incarnation: number): void;
 }
@@ -135,16 +135,16 @@ export interface Transport {
    */
   beat(target: Target): void;
   /**
-   * Buffers a pulse, a host-level message (shared/raft/pulse.ts), after the messages. If there is no connection, the
-   * pulse is dropped, and a connection is opened.
+   * Buffers a pulse, which is a host-level message (shared/raft/pulse.ts). The pulse goes after the buffered messages.
+   * If there is no connection, the pulse is dropped, and a connection is opened.
    */
   pulse(target: Target, pulse: HostPulse): void;
   /** Id of the host that answers at `target`, while a connection to it is open. */
   hostAt(target: Target): HostId | undefined;
   /**
    * Hello of the host that answers at `target`, which also identifies its incarnation. When a known host id appears at
-   * a new address, this distinguishes two cases that otherwise look the same: the host has moved, or a second host runs
-   * on a copy of its data directory. If a transport lacks this method, this host cannot tell the two cases apart.
+   * a new address, the hello distinguishes two cases that otherwise look the same: the host has moved, or a second host
+   * runs on a copy of its data directory. If a transport lacks this method, this host cannot tell the two cases apart.
    */
   peerAt?(target: Target): Hello | undefined;
   /**

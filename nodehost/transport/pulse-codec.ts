@@ -1,8 +1,8 @@
 /**
- * Encodes pulses, the messages between hosts that concern no single shard. The body of a frame of kind Pulse, since
- * wire version 2, is a u8 form, then
+ * Encodes pulses, the messages between hosts that concern no single shard. Frames of kind Pulse exist since wire
+ * version 2. The body of such a frame is a u8 that selects one of these forms, followed by that form's fields:
  *
- *   1 digest   u64 sequence, u32 count, 2 × 16 u32 sums: first hash of groups 0 … 15, then the second one
+ *   1 digest   u64 sequence, u32 count, 2 × 16 u32 sums: first hash of groups 0 … 15, then their second hash
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
  *   4 heap     u8 1 if full, u64 live bytes, u64 limit; since wire version 4

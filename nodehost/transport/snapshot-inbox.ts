@@ -1,6 +1,7 @@
 /**
- * Passes the chunks of an incoming snapshot from the connection to the handler, as an async iterable for one reader. It
- * requests more (`want`) only when the reader has taken everything: that is the backpressure.
+ * Passes the chunks of an incoming snapshot from the connection to the handler, as an async iterable for one reader.
+ * The inbox requests more chunks (by calling `want`) only when the reader has taken all queued chunks. This provides
+ * backpressure.
  */
 import { OpError } from "../../shared/errors.js";
 

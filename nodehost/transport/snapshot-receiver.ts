@@ -2,9 +2,9 @@
  * Receives one snapshot on an accepted link: verifies header, offsets, checksum and total size, passes the chunks to
  * the handler and answers with its result. The link is paused while the handler has unread chunks.
  *
- * Invariants: `done` is called exactly once, after the handler has settled or if the handler was never called. Only
- * then does the stream stop counting against the limit of incoming snapshots. If the link breaks before the end, the
- * handler's iterable throws.
+ * Invariants: `done` is called exactly once. If the handler was called, `done` is called only after the handler has
+ * settled. The stream counts against the limit of incoming snapshots until `done` is called. If the link breaks before
+ * the end, the handler's iterable throws.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";

@@ -1,8 +1,9 @@
 /**
- * Sends one snapshot on a link: header, chunks up to the maximum size, end. Then waits for the receiver's status.
+ * Sends one snapshot on a link: the header, then chunks of at most the maximum chunk size, then the end frame. Then
+ * waits for the receiver's status.
  *
- * Invariants: it waits for one thing at a time (next chunk, space in the link, status), and every wait ends immediately
- * if the stream fails, is aborted, or the receiver answers early. The source's iterator is always closed.
+ * Invariants: the sender waits for one thing at a time (next chunk, space in the link, status), and every wait ends
+ * immediately if the stream fails, is aborted, or the receiver answers early. The source's iterator is always closed.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";

@@ -33,15 +33,15 @@ export interface TcpTransportOptions {
   readonly env: Env;
   /** Address to listen on, `host:port`. Port 0 chooses a free one. */
   readonly listenAddress: string;
-  /** Address announced to other hosts, if it differs. Port 0 stands for the bound port. */
+  /** Address announced to other hosts, if it differs from `listenAddress`. Port 0 stands for the bound port. */
   readonly advertiseAddress?: string;
-  /** Called for each connection, because its values may change while the host runs. */
+  /** Returns this host's hello. Called for each connection, because the hello may change while the host runs. */
   readonly hello: () => LocalHello;
   readonly addressBook: AddressBook;
   /** Returns the highest durable sequence number of this host's write-ahead log (WAL). It is sent in every frame. */
   readonly durableSequence: () => number;
   readonly limits?: Partial<TransportLimits>;
-  /** Encrypts all connections, and verifies both sides. Default: neither. */
+  /** Encrypts all connections, and verifies both sides. Default: no encryption and no verification. */
   readonly tls?: TransportTls | undefined;
 }
 

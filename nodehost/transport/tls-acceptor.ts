@@ -39,7 +39,7 @@ export class TlsAcceptor {
     this.#unfollow = certificates.follow(({ pem }) => this.#server.setSecureContext(pem));
   }
 
-  /** Reads the first byte to detect TLS, and puts it back for the next reader. */
+  /** Reads the first byte to detect TLS, and puts that byte back for the next reader. */
   accept(socket: Socket): void {
     const core = this.#core;
     const live = { abandon: () => socket.destroy() };

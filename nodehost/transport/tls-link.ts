@@ -37,7 +37,10 @@ export function isTlsGreeting(bytes: Uint8Array): boolean {
 export const ONLY_PEER_USES_TLS_MESSAGE = `the peer speaks TLS and this host does not: ${BOTH}`;
 export const ONLY_THIS_HOST_USES_TLS_MESSAGE = `this host speaks TLS and the peer does not: ${BOTH}`;
 
-/** Opens a connection. With TLS it may be used after `secureConnect`, when the peer's certificate has been verified. */
+/**
+ * Opens a connection. With TLS, the socket is ready for use after its `secureConnect` event, when the peer's
+ * certificate has been verified.
+ */
 export function connectTo(address: HostPort, tls: TransportTls | undefined): Socket {
   const socketOptions = { ...address, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
   if (tls === undefined) return connect(socketOptions);

@@ -1,8 +1,9 @@
 /**
  * Calls between two threads in both directions, with cancellation.
  *
- * Invariants: calls are served in order: when a call's message arrives, its handler runs synchronously up to its first
- * `await`. Every call ends: with an answer, with an error, or by `end`, after which new calls fail.
+ * Invariants: calls are served in order. When a call's message arrives, the call's handler runs synchronously up to its
+ * first `await`. Every call finishes, either with an answer, with an error, or because `end` is called. After `end`,
+ * new calls fail.
  */
 import { type Answer, packThrown, type SerializedError, unpackThrown } from "./protocol.js";
 
@@ -32,7 +33,10 @@ export interface ChannelParts<Out, In> {
   readonly serve: (request: In, signal: AbortSignal) => Promise<Answer>;
 }
 
-/** One end of a request/response channel between two threads. It sends requests `Out`, and serves requests `In`. */
+/**
+ * One end of a request/response channel between two threads. It sends requests of type `Out`, and serves requests of
+ * type `In`.
+ */
 export class Channel<Out extends Transfer, In> {
   readonly #parts: ChannelParts<Out, In>;
   readonly #open = new Map<number, OpenCall<Out>>();

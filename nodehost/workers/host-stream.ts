@@ -24,8 +24,8 @@ export class HostSnapshotEndpoint {
   }
 
   /**
-   * Returns the first error that occurred on the host's side, or else `error`. The host's error is preferred because
-   * the thread returns a copy with fewer details.
+   * Returns the first error that occurred on the host's side, or `error` if none occurred there. The host's error is
+   * preferred because the thread returns a copy of it that has fewer details.
    */
   failureOr(error: unknown): unknown {
     return this.#failure === undefined ? error : this.#failure.error;

@@ -21,8 +21,8 @@ export interface WorkerStateMachineRunnerParts {
   readonly ask: StreamRequestSender;
   readonly now: () => TimeMs;
   /**
-   * Called before each part of a batch is passed to the state machine, with the number of the batch's entries that are
-   * applied so far.
+   * Called before each part of a batch is passed to the state machine. `applied` is how many entries of the batch have
+   * been applied so far.
    */
   readonly onEntry: (applied: number) => void;
 }
@@ -32,8 +32,8 @@ export class WorkerStateMachineRunner {
   readonly #parts: WorkerStateMachineRunnerParts;
   readonly #prepared = new Map<number, unknown>();
   /**
-   * The most entries that the state machine gets in one call: as many as it is likely to apply within `workerAnswerMs`,
-   * up to BATCH_ENTRIES_MAX, or 1 if it takes no batches.
+   * The maximum number of entries that the state machine gets in one call. This is as many as it is likely to apply
+   * within `workerAnswerMs`, up to BATCH_ENTRIES_MAX. The value is 1 if the state machine takes no batches.
    */
   #batchMax: number;
   #failure: { readonly error: unknown } | undefined;
@@ -109,7 +109,7 @@ export class WorkerStateMachineRunner {
   }
 
   /**
-   * Applies entries until `workerAnswerMs` have passed. It must await nothing but the state machine's own promises,
+   * Applies entries until `workerAnswerMs` have passed. This method may await only the state machine's own promises,
    * because the thread records which state machine is running only until the first `await`. The host needs that record
    * to attribute a crash of the thread to this state machine.
    */

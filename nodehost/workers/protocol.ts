@@ -2,8 +2,8 @@
  * Messages between a host and the worker threads of its state machines, and the conversion of errors and bytes. Nothing
  * is validated here, because both ends belong to the same build.
  *
- * Invariant: `bytes` of a request or an answer has a buffer of its own, which is transferred and so cannot be used by
- * the sender afterwards.
+ * Invariant: the `bytes` field of a request or an answer has a buffer of its own. That buffer is transferred, so the
+ * sender cannot use it afterwards.
  */
 
 import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
@@ -13,13 +13,14 @@ import type { MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rs
 
 /** Parameters of a new thread. */
 export interface ThreadSetup {
-  /** URL of the module that makes the state machines, and the name of the factory that it exports. */
+  /** URL of the module that makes the state machines. */
   readonly module: string;
+  /** Name of the factory that the module exports. */
   readonly exportName: string;
   /**
-   * Shared memory that the host can read after the thread has died, to find out what crashed it. Element 0 is the
-   * number of the state machine whose code is running, or 0 if none is. The number is negated while that state machine
-   * serves a read. Element 1 counts the entries of its current batch that it has applied.
+   * Shared memory that the host can read after the thread has died, to find out what crashed the thread. Element 0 is
+   * the number of the state machine whose code is running, or 0 if none is. The number is negated while that state
+   * machine serves a read. Element 1 counts the entries of its current batch that it has applied.
    */
   readonly running: Int32Array;
 }

@@ -2,9 +2,9 @@
  * Packs the entries or results of a batch into one byte array for a message between threads. Posting one object per
  * entry would take longer than most state machines need to apply the entry.
  *
- * The layout starts with doubles, in the platform's byte order: the count, and then two for each item. These are its
- * number (an entry's index, or a result's value) and the length of its bytes (−1 = none). The bytes of all items
- * follow.
+ * The layout starts with doubles, in the platform's byte order: the number of items, and then two doubles for each
+ * item. The first double is an entry's index or a result's value. The second double is the length of the item's bytes
+ * (−1 = none). The bytes of all items follow.
  */
 import { defined } from "../../shared/assert.js";
 import type { Result, SmEntry } from "../rsm/index.js";

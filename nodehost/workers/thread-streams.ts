@@ -1,6 +1,6 @@
 /**
- * The thread's end of a snapshot stream between a state machine and its host. Chunks have a limited size, and the next
- * one is sent only after the previous one is consumed: that is the backpressure.
+ * The thread's end of a snapshot stream between a state machine and its host. Chunks have a limited size, and a chunk
+ * is sent only after the previous chunk has been consumed. This provides backpressure.
  */
 import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";

@@ -1,10 +1,12 @@
 /**
  * The worker threads of one module, and the state machines in them. Each new state machine gets a new thread until the
- * maximum is reached, then it joins the thread with the fewest state machines.
+ * maximum number of threads is reached. After that, a new state machine joins the thread with the fewest state
+ * machines.
  *
  * Invariants: a thread ends when its last state machine leaves. If a thread dies, the host continues. The state machine
- * whose update was running fails as if it had thrown. If it were simply restarted, the same entry would kill one thread
- * after the other. The other state machines are only lost, which means that their replicas start again.
+ * whose update was running fails as if it had thrown. If that state machine were simply restarted, the same entry would
+ * kill one thread after the other. The thread's other state machines do not fail. They are only "lost", which means
+ * that their replicas start again.
  *
  * If no state machine's code was running, the culprit is unknown. Then all state machines with an open request fail. If
  * no request is open, all state machines of the thread fail. A lookup that kills the thread fails only its caller.
@@ -56,7 +58,7 @@ export class StateMachineThread {
   readonly #channel: Channel<StateMachineRequest, StreamRequest>;
   /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
-  /** The state machines in this thread, with the callback for a lost state machine. */
+  /** Maps the number of each state machine in this thread to the callback that runs if that state machine is lost. */
   readonly #machines = new Map<number, () => void>();
   readonly #streams = new Map<number, HostSnapshotEndpoint>();
   readonly #onEnd: () => void;
@@ -162,8 +164,9 @@ export class StateMachineThread {
   }
 
   /**
-   * The state machines that killed the thread, or may have. If no state machine's code was running, those with open
-   * requests are suspected, or else all. A state machine that was serving a read (a negative number) is not blamed.
+   * The state machines that killed the thread, or may have. If no state machine's code was running, the state machines
+   * with open requests are suspected. If no request is open either, all state machines are suspected. A state machine
+   * that was serving a read (its number in `#running` is negated) is not blamed.
    */
   #failed(): ReadonlySet<number> {
     const [running = 0] = this.#running;

@@ -24,8 +24,8 @@ export interface WorkerMachineOptions<Kind extends StateMachineWithKind["kind"] 
    */
   readonly threads?: number;
   /**
-   * Heap size of each thread, in MiB. Default: Node's. A state machine that exceeds it ends its thread, not the host.
-   * In a process with `--max-old-space-size`, every thread gets that size instead.
+   * Heap size of each thread, in MiB. Default: Node's. A state machine that exceeds this size crashes its thread, not
+   * the host. In a process with `--max-old-space-size`, every thread gets the size from that flag instead.
    */
   readonly heapMiB?: number;
 }
@@ -33,10 +33,11 @@ export interface WorkerMachineOptions<Kind extends StateMachineWithKind["kind"] 
 const NO_PLACE = { dataDir: "" };
 
 /**
- * Returns a factory of state machines that run in worker threads. `module` exports the factory that makes them there,
- * with the same contract as in the host's main thread. Queries and their answers are cloned. Call this once per module,
- * because each returned factory has threads of its own. Throws DL_ERR_INVALID_CONFIG. Starting a replica fails with
- * DL_ERR_APP_INVALID if the module cannot be loaded or has no such factory.
+ * Returns a factory of state machines that run in worker threads. `module` exports the factory that makes the state
+ * machines inside those threads. That factory has the same contract as in the host's main thread. Queries and their
+ * answers are cloned. Call `workerMachine` once per module, because each returned factory has threads of its own.
+ * Throws DL_ERR_INVALID_CONFIG. Starting a replica fails with DL_ERR_APP_INVALID if the module cannot be loaded or has
+ * no such factory.
  */
 export function workerMachine(module: URL, options?: WorkerMachineOptions<"memory">): StateMachineFactory;
 export function workerMachine(

@@ -6,7 +6,8 @@ import { connect } from "node:net";
 import type { HostPort } from "../input/host-port.js";
 
 /**
- * Resolves to true if the address accepts a TCP connection, which is closed without sending anything. Never rejects.
+ * Resolves to true if the address accepts a TCP connection. The function closes that connection without sending
+ * anything. Never rejects.
  */
 export function acceptsConnection({ host, port }: HostPort, timeoutMs: number): Promise<boolean> {
   return new Promise((resolve) => {

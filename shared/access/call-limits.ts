@@ -3,8 +3,8 @@
  * answers or have vanished.
  *
  * grpc-js only limits single messages, and decompresses requests before an interceptor gets them. So this file uses
- * members of its innermost call object that have no public type. `package.json` pins the version, and
- * `call-limits.test.ts` fails if these members change.
+ * some members of grpc-js's innermost call object. These members have no public type. `package.json` pins the version
+ * of grpc-js, and `call-limits.test.ts` fails if these members change.
  */
 import type { Http2Server, Http2Session, ServerHttp2Stream } from "node:http2";
 import { createGunzip, createInflate } from "node:zlib";
@@ -22,7 +22,9 @@ const STALL_TIMEOUT_MS = 30_000;
 const TAKEN_BYTES_MIN = 64 * 1024;
 /** Connections without a call are closed after this time. Clients reconnect automatically. */
 const IDLE_MS = 300_000;
-/** Maximum number of connections without a call. Beyond it, the one that has been idle longest is closed. */
+/**
+ * Maximum number of connections without a call. Above this number, the connection that has been idle longest is closed.
+ */
 const IDLE_MAX = 4_096;
 /**
  * Keepalive settings of the server. Without keepalives, the watches of a client whose machine has vanished would count
@@ -68,11 +70,11 @@ export class GrpcServerLimiter {
   }
 
   /**
-   * Returns the options for the server. `guarded` are the options from the server's access control (`Guard`), if it has
-   * any.
+   * Returns the options for the server. If the server has access control (`Guard`), pass the options from that access
+   * control as `guarded`.
    */
   serverOptions(guarded: ServerOptions = {}): ServerOptions {
-    // Ours must come first: only the first interceptor gets grpc-js's own call object, and not a wrapper.
+    // Our interceptor must come first: only the first one gets grpc-js's own call object instead of a wrapper.
     const interceptors = [this.#interceptor, ...(guarded.interceptors ?? [])];
     return { ...guarded, ...KEEPALIVE, "grpc.max_connection_idle_ms": IDLE_MS, interceptors };
   }
