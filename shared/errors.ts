@@ -379,7 +379,10 @@ export class OpError extends Error {
   }
 }
 
-/** Errors with this code get no standard text before their detail, which already names the argument and its problem. */
+/**
+ * The message of an error with this code omits the standard text before the detail, because the detail already names
+ * the argument and its problem.
+ */
 const WITHOUT_PREFIX: ErrorCode = "DL_ERR_INVALID_ARGUMENT";
 
 function messageOf(code: ErrorCode, detail: string | undefined): string {
@@ -389,8 +392,8 @@ function messageOf(code: ErrorCode, detail: string | undefined): string {
 }
 
 /**
- * Returns the error's message without the standard text of its code. When the detail is sent to another process, the
- * OpError constructor there adds the standard text again.
+ * Returns the error's message without the standard text of its code. When this remainder (the detail) is sent to
+ * another process, the OpError constructor there adds the standard text again.
  */
 export function detailOf({ code, message }: Pick<OpError, "code" | "message">): string {
   const { text } = ERROR_CODES[code];
@@ -423,8 +426,8 @@ export class FatalStorageError extends Error {
   readonly code = "DL_ERR_STORAGE_FAILED" satisfies ErrorCode;
   /**
    * True if a disk operation, such as a write or a sync, has not returned in time, so that a thread of this process
-   * hangs in the kernel. A normal exit would wait for that thread, and keep the directory lock and the ports. Only
-   * SIGKILL terminates such a process.
+   * hangs in the kernel. A normal exit would wait for that thread, and the process would keep the directory lock and
+   * the ports. Only SIGKILL terminates such a process.
    */
   readonly stuck: boolean;
 
@@ -469,8 +472,8 @@ export function errorText(value: unknown): string {
 const FULL_CODES: readonly unknown[] = ["ENOSPC", "EDQUOT", 28, 122, 69];
 
 /**
- * True if the error means that the disk is full: an OpError, or an error of the operating system, which a state machine
- * may also throw.
+ * True if the error means that the disk is full. The error may be an OpError or an operating system error. A state
+ * machine may also throw such an operating system error.
  */
 export function isDiskFull(value: unknown): boolean {
   if (isOpError(value)) return value.code === "DL_ERR_DISK_FULL";
@@ -485,7 +488,7 @@ export function systemCode(value: unknown): string | undefined {
 
 /**
  * Converts an operating system error to DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED, and returns all other errors
- * unchanged. Do not use it for the host's Raft log, whose disk errors are fatal (FatalStorageError).
+ * unchanged. Do not use this function for the host's Raft log, whose disk errors are fatal (FatalStorageError).
  */
 export function toDiskOpError(value: unknown, what: string, outcome: Outcome = "rejected"): unknown {
   if (systemCode(value) === undefined) return value;

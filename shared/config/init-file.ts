@@ -1,6 +1,6 @@
 /**
- * The `drumline.yaml` that `drumline init` creates. It identifies the deployment, and is the default of --config for
- * masters and NodeHosts.
+ * The `drumline.yaml` that `drumline init` creates. It identifies the deployment, and is the default file for the
+ * --config flag of masters and NodeHosts.
  */
 import { stringify } from "yaml";
 

@@ -17,7 +17,7 @@ import { configWarnings } from "./warnings.js";
 
 /** The inputs from which the settings of a process are read: flags, environment variables and the file. */
 export interface ConfigSources {
-  /** Parsed command-line flags by setting; undefined if a flag is not given. */
+  /** The parsed command-line flags, keyed by setting. A value is undefined if its flag was not given. */
   readonly flags: Readonly<Record<string, unknown>>;
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly file: ConfigFile | undefined;
@@ -82,7 +82,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
 
-/** Sets `tlsCa`, `tlsCert` and `tlsKey` to the files in `tlsDir`, unless they are set explicitly. */
+/** Sets each of `tlsCa`, `tlsCert` and `tlsKey` to its file in `tlsDir`, unless that setting was given explicitly. */
 function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, string>): void {
   const missing = (["tlsCa", "tlsCert", "tlsKey"] as const).filter((key) => config[key] === undefined);
   if (config.tlsDir === undefined || missing.length === 0) return;
@@ -142,7 +142,7 @@ function envLayer(env: Readonly<Record<string, string | undefined>>, problems: s
     // DRUMLINE_OBJECTS_PORT, collides with the setting `objectsPort`.
     if (name.endsWith("_PORT") && /^(tcp|udp|sctp):\/\//.test(value)) continue;
     const key = known.get(name);
-    // Removes the line end of a value that was read from a file.
+    // Remove the trailing line break that a value may have if it was read from a file.
     if (key !== undefined) layer.set(key, { value: value.replace(/[\r\n]+$/, ""), origin: name });
     else if (!OTHER_ENV.test(name) && !isOfService(name, value)) {
       problems.push(`${name} is not a setting${suggestion(name, [...known.keys()])}`);
@@ -218,8 +218,8 @@ function instanceMismatches(c: Configs["nodehost"]): string[] {
     if (c[key] === undefined) continue;
     problems.push(`${key} names one host, but instances is ${instances}: give host and ports instead`);
   }
-  // An `httpAddress` is allowed if its port is the one derived from `ports`, because it then only selects the network
-  // interface.
+  // An `httpAddress` is allowed if its port is the one derived from `ports`, because the address then only selects the
+  // network interface.
   const httpPort = ports === undefined || ports === 0 ? ports : ports + PORT_OFFSETS.http;
   if (httpAddress !== undefined && parseHostPort(httpAddress)?.port !== httpPort) {
     const what = `httpAddress names one host, but instances is ${instances}`;

@@ -1,7 +1,7 @@
 /**
- * Finds the stray characters that copying from a web page, a chat or a word processor leaves in a YAML file. The parser
- * treats these characters as ordinary text, so its error messages point at something else. Use this check only to
- * explain why a file is rejected, not to reject it.
+ * Finds stray characters in a YAML file that was copied from a web page, a chat or a word processor. The parser treats
+ * these characters as ordinary text, so its error messages point at something else. Use this check only to explain why
+ * a file is rejected, not to reject it.
  */
 
 const FENCE = /^[ \t]*(```|~~~)/;

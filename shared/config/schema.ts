@@ -1,6 +1,6 @@
 /**
- * All settings of masters and NodeHosts with their types, defaults and help. The names of flags (`--wal-dir`),
- * environment variables (`DRUMLINE_WAL_DIR`) and YAML keys (`walDir`) are derived from the key.
+ * All settings of masters and NodeHosts with their types, defaults and help. A setting's key in the schema determines
+ * the names of its flag (`--wal-dir`), its environment variable (`DRUMLINE_WAL_DIR`) and its YAML key (`walDir`).
  */
 import { z } from "zod";
 import { LIMITS } from "../limits.js";
@@ -229,8 +229,8 @@ export interface Configs {
 }
 
 /**
- * Settings that protect access or data, and so must not be empty in the file. An empty value may come from an unset
- * variable in a template, and is an error.
+ * Settings that protect access or data, and so must not be empty in the file. An empty value is an error, because it
+ * may come from an unset variable in a template.
  */
 export const NON_EMPTY_SETTINGS: ReadonlySet<string> = new Set([
   "tlsDir",

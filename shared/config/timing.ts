@@ -1,7 +1,7 @@
 /**
- * Times for failure detection and repair, on which hosts and masters must agree. All are derived from one setting,
- * `downAfter`: how long a host may send no reports before its replicas are replaced. Separate settings could contradict
- * each other, and then masters would consider all hosts dead.
+ * Times for failure detection and repair. Hosts and masters must agree on these times. All are derived from one
+ * setting, `downAfter`: how long a host may send no reports before its replicas are replaced. Separate settings could
+ * contradict each other, and then masters would consider all hosts dead.
  *
  * | downAfter | report | suspect | disconnected | peer evidence | warm-up | zombie hold |
  * |-----------|--------|---------|--------------|---------------|---------|-------------|
@@ -18,15 +18,17 @@ export interface ControlTiming {
    * outage, and operations that need the host wait for it.
    */
   readonly disconnectedMs: number;
-  /** A host that has not reported for this long has its replicas replaced, if shard leaders cannot reach it either. */
+  /**
+   * A host's replicas are replaced if the host has not reported for this long and shard leaders cannot reach it either.
+   */
   readonly downMs: number;
   /**
    * How long a shard leader must have been unable to reach a host before that counts as evidence that the host is down.
    */
   readonly peerEvidenceMs: number;
   /**
-   * A master that has just become leader plans no changes for this long. It may start earlier if at most one machine is
-   * silent and the shards have leaders.
+   * A master that has just become leader plans no changes for this long. It may start planning earlier if at most one
+   * machine is silent and the shards have leaders.
    */
   readonly warmUpMs: number;
   /** Time between stopping a replica that is not a member of its shard (a zombie) and deleting its data. */

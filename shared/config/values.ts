@@ -10,7 +10,10 @@ import { textProblem } from "../input/input-text.js";
 import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../input/origins.js";
 import { durationText, parseDuration } from "../text/duration.js";
 
-/** Creates a zod schema from `read`, which returns the parsed value, or a Refused that describes the expected input. */
+/**
+ * Creates a zod schema from the function `read`. That function returns either the parsed value, or a `Refused` object
+ * that describes the expected input.
+ */
 function form<T>(read: (value: unknown) => T | Refused) {
   return z.unknown().transform((value, context) => {
     const result = read(value);
@@ -52,8 +55,8 @@ function durationReader(minMs: number, maxMs: number, orElse: string): (value: u
 }
 
 /**
- * Returns the schema of a setting that is an integer in digits. Also accepts 7500.0 from spreadsheets, but not 7.5E+3,
- * which may have been rounded.
+ * Returns the schema of a setting that is an integer written in digits. The schema also accepts 7500.0 from
+ * spreadsheets. It rejects 7.5E+3, which may have been rounded.
  */
 export function integer(min: number, max: number) {
   const error = `expected an integer from ${min} to ${max}`;
@@ -97,7 +100,7 @@ export const booleanSetting = form((value) => {
 });
 
 /**
- * Returns the schema of a setting that is a name or path, which is used exactly as given. Likely mistakes, such as
+ * Returns the schema of a setting that is a name or path. The value is used exactly as given. Likely mistakes, such as
  * invisible characters or quotes, are refused.
  */
 export function text(expected: string) {
@@ -173,7 +176,7 @@ export const masterList = form((value) => {
 const NATS_EXPECTED =
   'expected nats://host:port, or a list of them; in a user name or password "/" is %2F, "," is %2C and "@" is %40';
 
-/** The schema of a setting that lists the servers of one NATS cluster. The default scheme is nats. */
+/** The schema of a setting that lists the servers of one NATS cluster. The default URL scheme is `nats://`. */
 export const natsServers = form((value) => {
   const items = typeof value === "string" ? splitList(value) : value;
   if (!Array.isArray(items) || items.length === 0) return new Refused(NATS_EXPECTED);

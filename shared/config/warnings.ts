@@ -8,7 +8,7 @@ import { parseHostPort } from "../input/host-port.js";
 import { type Configs, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
 import { SECRETS } from "./secrets.js";
 
-/** Each key is a setting that has an effect only if the setting named by its value is set, too. */
+/** Maps a setting to the setting that it depends on. The dependent setting has an effect only if both are set. */
 const NEEDS: Readonly<Record<string, string>> = {
   backupSchedule: "backupDir",
   backupKeep: "backupDir",
@@ -23,7 +23,7 @@ const NEEDS: Readonly<Record<string, string>> = {
 const VARIABLE = /\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%|^~[^/]*/;
 /**
  * Matches a trailing comment in a value. YAML allows a comment after a value, but the environment files of Docker and
- * systemd do not, so there it becomes part of the value.
+ * systemd do not. In those files, the comment becomes part of the value.
  */
 const COMMENT = /\s#/;
 const SECOND_PAIR = /(^|\s)[\w./-]+=/;

@@ -1,4 +1,4 @@
-/** The metric with the version of a process, which has the same name on hosts and masters. */
+/** The metric that reports the version of a process. The metric has the same name on hosts and masters. */
 import { FEATURE_LEVEL } from "../types/features.js";
 import type { Metrics } from "./env.js";
 

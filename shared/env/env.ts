@@ -6,8 +6,8 @@ import type { Crc32 } from "../codec/crc32.js";
 import type { TimeMs } from "../types/ids.js";
 
 /**
- * Logger of a host, called with `fields` first, then a constant message. A pino logger fits. Must not throw. Default:
- * silent.
+ * The logger of a host. Its log methods are called with `fields` first, then a constant message. A pino logger fits
+ * this interface. A logger must not throw. The default logger is silent.
  */
 export interface Logger {
   /** Details for the analysis of a problem. */
@@ -30,16 +30,17 @@ export interface TimerHandle {
 
 /** Timers in milliseconds. Closing a host cancels all of its timers. */
 export interface Timers {
-  /** Calls once after at least `delayMs`. Does not keep the process alive. */
+  /** Runs `call` once, after at least `delayMs`. The timer does not keep the process alive. */
   after(delayMs: number, call: () => void): TimerHandle;
-  /** Calls every `intervalMs` until canceled. */
+  /** Runs `call` every `intervalMs` until the timer is canceled. */
   every(intervalMs: number, call: () => void): TimerHandle;
-  /** Calls after all input that has already arrived is handled (setImmediate). */
+  /** Runs `call` after the process has handled all input that has already arrived (setImmediate). */
   soon(call: () => void): TimerHandle;
 }
 
 /**
- * Resolves after `forMs`. If the signal aborts first, it resolves immediately, or rejects with `abortError()` if given.
+ * Resolves after `forMs`. If the signal aborts first, the promise settles immediately: it rejects with `abortError()`
+ * if that function is given, and resolves otherwise.
  */
 export function pause(
   timers: Pick<Timers, "after">,
@@ -84,7 +85,7 @@ export interface Gauge {
 }
 /** A metric that records the distribution of the observed values. */
 export interface Histogram {
-  /** In milliseconds, unless the name says otherwise. */
+  /** Records one value. The unit is milliseconds, unless the metric's name says otherwise. */
   observe(value: number): void;
 }
 /** Labels of a metric and their values. */
@@ -111,16 +112,16 @@ export interface Metrics {
   /** A value that only increases. */
   counter(name: string, help: string): Counter;
   /**
-   * A value that increases and decreases. All `labels` of one name must have the same keys; omit them if the metric has
-   * none.
+   * A value that increases and decreases. All calls with the same `name` must use the same label keys. Omit `labels` if
+   * the metric has no labels.
    */
   gauge(name: string, help: string, labels?: MetricLabels): Gauge;
   /** A distribution of values. Durations are in milliseconds. */
   histogram(name: string, help: string): Histogram;
   /**
-   * Replaces all series of a metric whose labels come and go, such as those of objects. `writeHealthMetrics` calls this
-   * method. If an implementation lacks the method, such metrics appear only in the text that `writeHealthMetrics`
-   * returns.
+   * Replaces all series of a metric whose labels come and go, such as the labels of object metrics.
+   * `writeHealthMetrics` calls this method. If an implementation lacks the method, such metrics appear only in the text
+   * that `writeHealthMetrics` returns.
    */
   family?(family: MetricFamily): void;
 }
@@ -161,7 +162,10 @@ export interface Heap {
   readonly process?: {
     /** The container's memory limit, or else the machine's memory. */
     limitBytes(): number;
-    /** The resident memory. Near the limit it excludes mapped files, which the kernel can drop. Cheap to call. */
+    /**
+     * The resident memory. Near the memory limit, the result excludes mapped files, which the kernel can drop. Cheap to
+     * call.
+     */
     residentBytes(): number;
   };
   /** Begins a full garbage collection, and returns before it ends. */

@@ -7,7 +7,7 @@ import { LogRateLimiter } from "./line-budget.js";
 
 const PERIOD_MS = 10_000;
 const TEXT_CHARS_MAX = 1_000;
-/** Identifies code that runs inside `onError`. The storage costs nothing until the first error. */
+/** Identifies code that runs inside `onError`. The AsyncLocalStorage costs nothing until the first error. */
 const IN_HANDLER = new AsyncLocalStorage<true>();
 
 /** Where an error has happened. */
@@ -42,7 +42,7 @@ export interface ErrorSource {
 /**
  * A handler that receives the errors of the application's objects, for example to pass them to an error tracker.
  * `error` is the value that was thrown, or an Error from Drumline if nothing was thrown, as after a timeout. Drumline
- * does not wait for the handler, and logs what the handler throws or rejects with.
+ * does not wait for the handler, and logs the error if the handler throws or rejects.
  *
  * @example
  * ```ts
@@ -60,7 +60,7 @@ export function isInErrorHandler(): boolean {
 
 /**
  * Wraps `onError` in a function that never throws. The wrapper calls `onError` in a microtask, so it never interrupts
- * the host's own code. It also calls it outside of the async context of effects and callers.
+ * the host's own code. `onError` also runs outside of the async context of effects and callers.
  */
 export function guardErrorHandler(
   onError: ErrorHandler,

@@ -1,6 +1,6 @@
 /**
- * The logger for an application that has not passed one. It prints on stderr what nobody else would see: errors, and
- * the warnings about one object or method. Everything else stays silent.
+ * The logger that is used if the application has not passed its own. It prints to stderr the lines that would otherwise
+ * go unseen: errors, and warnings about a single object or method. It discards all other lines.
  */
 import { stackOf } from "../text/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
@@ -11,7 +11,7 @@ const PERIOD_MS = 60_000;
 const HARMFUL_RUN_MS = 1_000;
 const FALLBACK = Symbol("fallback");
 
-/** True if the application has not passed a logger, so that this is the silent logger or the fallback logger. */
+/** True if the application has not passed a logger, so that `logger` is the silent logger or the fallback logger. */
 export function isDefaultLogger(logger: Logger): boolean {
   return logger === silentLogger || FALLBACK in logger;
 }
@@ -50,8 +50,8 @@ export function createFallbackLogger(
 }
 
 /**
- * Escapes control characters, because callers choose keys and may choose error messages, and must not be able to
- * control the terminal through them.
+ * Escapes control characters. Callers choose keys and may choose error messages, and a caller must not be able to
+ * control the terminal through those strings.
  */
 function printable(line: string): string {
   return line.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);

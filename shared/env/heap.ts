@@ -22,15 +22,15 @@ const SEMI_SPACES = 3;
 const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 : 64;
 
 /**
- * Derives the limit of the old generation from `wholeBytes`, because V8 reports only the limit of both generations
- * together. `flags` are the command-line flags of the process, including NODE_OPTIONS.
+ * Derives the limit of the old generation from `wholeBytes`, the limit of both generations together. V8 reports only
+ * that combined limit. `flags` are the command-line flags of the process, including NODE_OPTIONS.
  */
 export function oldGenerationBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
   const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
-  // The program may have changed NODE_OPTIONS for its children, so a flag in it may not apply to this process. A flag
-  // therefore counts only if it is consistent with the actual limit.
+  // The program may have changed NODE_OPTIONS for its children, so a flag in that variable might not apply to this
+  // process. A flag therefore counts only if it is consistent with the actual limit.
   if (oldBytes > 0 && oldBytes < wholeBytes) return oldBytes;
   // V8 may round the size of a semi-space up to a power of two.
   const youngBytes = SEMI_SPACES * MIB * 2 ** Math.ceil(Math.log2(flag("max-semi-space-size")));
@@ -49,7 +49,8 @@ const usedBytes = (): number => oldSpacesBytes("space_used_size");
 
 /** The memory of this container, or else of the machine. */
 export function memoryLimitBytes(): number {
-  // Without a limit, Node returns 0, undefined or a huge number, depending on its version.
+  // If there is no container limit, `constrainedMemory` returns 0, undefined or a huge number, depending on the Node
+  // version.
   return Math.min(totalmem(), process.constrainedMemory() || Number.POSITIVE_INFINITY);
 }
 
@@ -65,7 +66,7 @@ function anonymousBytes(): number | undefined {
 
 /**
  * The environment variable in which a supervisor process tells its child processes (instances) how many of them run on
- * the machine. It is not a user setting, so it does not have the prefix of the settings.
+ * the machine. It is not a user setting, so its name does not begin with `DRUMLINE_`.
  */
 export const INSTANCE_COUNT_VARIABLE = "_DRUMLINE_INSTANCE_COUNT";
 
@@ -115,8 +116,8 @@ export const realHeap: Heap = {
   process: processMemory(),
 
   /**
-   * Starts a garbage collection through `measureMemory`, the only public API that does so without a V8 flag. It marks
-   * incrementally, so it does not stall the process.
+   * Starts a garbage collection through `measureMemory`, the only public API that does so without a V8 flag. The
+   * collection marks objects incrementally, so it does not stall the process.
    */
   collect() {
     measureMemory({ execution: "eager" }).catch(() => {});
@@ -142,10 +143,10 @@ export const realHeap: Heap = {
 };
 
 /**
- * Warns if the heap limits of `count` host processes, which inherit the flags of this process, together exceed the
- * fraction `HEAPS_SHARE` of the memory. V8 sizes each heap as if its process had the machine to itself. If several
- * hosts fill the memory first, the kernel kills one of them before any host rejects a write. A single host process
- * never causes the warning.
+ * Warns if the heap limits of `count` host processes together exceed the fraction `HEAPS_SHARE` of the memory. The host
+ * processes inherit the flags of this process. V8 sizes each heap as if its process had the machine to itself. If
+ * several hosts fill the memory first, the kernel kills one of them before any host rejects a write. A single host
+ * process never causes the warning.
  */
 export function warnIfHeapsExceedMemory(count: number, logger: Pick<Logger, "warn">, heap = realHeap): void {
   const heapMib = heap.limitBytes() / MIB;

@@ -1,6 +1,6 @@
 /**
- * The part of a real process's Env that is plain JavaScript. Clients use only this, because bundlers fail on the native
- * code that real-env.ts imports. Its timers do not keep the process alive; sockets and files do.
+ * The part of a real process's Env that is plain JavaScript. Clients use only this part, because bundlers fail on the
+ * native code that real-env.ts imports. The timers of this Env do not keep the process alive; sockets and files do.
  */
 import { randomBytes, randomUUID } from "node:crypto";
 import { performance } from "node:perf_hooks";
@@ -50,7 +50,10 @@ const realTimers: Timers = {
   },
 };
 
-/** The part of an Env that clients use. Here `timers.after` keeps the process alive, because a caller waits for it. */
+/**
+ * The part of an Env that clients use. In a client, `timers.after` keeps the process alive, because a caller waits for
+ * the timer.
+ */
 export type ClientEnv = Pick<Env, "now" | "wallClockMs" | "timers" | "random">;
 
 /** The `ClientEnv` with the real clocks, timers and randomness. */

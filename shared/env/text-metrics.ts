@@ -1,6 +1,6 @@
 /**
- * The registry of metrics: values in memory, rendered as Prometheus text. Cheap enough for hot paths, and loads no
- * package. Requesting the same name again returns the same metric.
+ * The registry of metrics: values in memory, rendered as Prometheus text. The registry is cheap enough for hot paths,
+ * and loads no package. Requesting the same name again returns the same metric.
  */
 import { AssertionError } from "../assert.js";
 import type { Counter, Gauge, Histogram, MetricFamily, MetricLabels, Metrics } from "./env.js";
@@ -72,7 +72,7 @@ export class TextMetrics implements Metrics {
     this.#kept.set(name, { kind, help, lines });
   }
 
-  /** Number and sum of the values that a histogram has observed; both 0 if there is none of this name. */
+  /** Returns the count and sum of a histogram's observed values. Both are 0 if no histogram has this name. */
   totals(name: string): { readonly count: number; readonly sum: number } {
     const { counts = [], sum = 0 } = this.#buckets.get(name) ?? {};
     return { count: counts.reduce((all, count) => all + count, 0), sum };

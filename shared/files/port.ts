@@ -2,9 +2,9 @@
  * The disk operations that the product needs. WAL and snapshot code use only this interface, so that the simulator runs
  * their real code on SimDisk. Every implementation must pass suite.ts.
  *
- * Durability: bytes are durable after `write` on a handle opened with `durable: true`, or after `sync()`. A created,
- * renamed or removed name is durable after `syncDirectory` of its parent. A crash may lose any subset of what is not
- * durable. Errors are Node's (`code` ENOENT, EEXIST, ENOSPC, EIO …), and callers translate them.
+ * Durability: bytes are durable after `write` on a handle opened with `durable: true`, or after `sync()`. The creation,
+ * renaming or removal of a directory entry is durable after `syncDirectory` of its parent. A crash may lose any subset
+ * of what is not durable. Errors are Node's (`code` ENOENT, EEXIST, ENOSPC, EIO …), and callers translate them.
  */
 
 /** Options of `Files.open`. */
@@ -22,12 +22,13 @@ export interface OpenOptions {
 /** An open file. */
 export interface FileHandle {
   /**
-   * Fills `target` from `position`. Resolves to the number of bytes read, which is smaller only at the end of the file.
+   * Fills `target` with the file's bytes, starting at `position`. Resolves to the number of bytes read, which is less
+   * than the length of `target` only at the end of the file.
    */
   read(target: Uint8Array, position: number): Promise<number>;
   /** Writes all of `bytes` at `position`, with several system calls if necessary. */
   write(bytes: Uint8Array, position: number): Promise<void>;
-  /** Resolves when everything written before, and the size of the file, is durable. */
+  /** Resolves when all earlier writes and the size of the file are durable. */
   sync(): Promise<void>;
   /** Truncates the file, or extends it with zeros. */
   truncate(sizeBytes: number): Promise<void>;
@@ -43,7 +44,7 @@ export interface DiskSpace {
   readonly sizeBytes: number;
 }
 
-/** A disk. Paths are absolute, errors are Node's. */
+/** A disk. Paths are absolute, and methods reject with Node's file system errors. */
 export interface Files {
   /** Opens a file. Rejects with ENOENT, EEXIST or EISDIR. */
   open(path: string, options: OpenOptions): Promise<FileHandle>;
@@ -59,7 +60,7 @@ export interface Files {
   remove(path: string): Promise<void>;
   /** Makes the creations, renames and removals in this directory durable. */
   syncDirectory(path: string): Promise<void>;
-  /** Free space of the disk with this path. */
+  /** Free space of the disk that contains this path. */
   freeBytes(path: string): Promise<number>;
   /**
    * Size and free space of the file system that contains the path. Rejects with ENOENT if the path does not exist. The
