@@ -1,7 +1,7 @@
 /**
- * Helpers for lists that take no memory while they are empty, because all of them share one empty array. A separate
- * empty array for each of thousands of replicas would have two costs. Each check of such an array would be a cache
- * miss, and each newly allocated array would live long enough for the garbage collector to copy it.
+ * Helpers for lists that take no memory while they are empty. All empty lists share one array. A separate empty array
+ * for each of thousands of replicas would have two costs. Each check of such an array would be a cache miss, and each
+ * newly allocated array would live long enough for the garbage collector to copy it.
  */
 
 /** The empty list. Not frozen, because loops that see both frozen and ordinary arrays are slower. */

@@ -1,6 +1,6 @@
 /**
- * The main limits of the system, with their units in their names. Other limits are defined beside their code.
- * Exceeding a limit causes an OpError before anything is appended, and never a growing buffer.
+ * The main limits of the system, with their units in their names. Other limits are defined beside their code. Exceeding
+ * a limit causes an OpError before anything is appended. It never causes a buffer to grow.
  */
 export const LIMITS = {
   /** Size of one command. */
@@ -24,8 +24,9 @@ export const LIMITS = {
   readIndexQueueMax: 65_536,
   /** Open watches of state machines on one host. */
   watchesMax: 10_000,
-  /** Size of the commands in the answer to one log query, and number of concurrent log queries on a host. */
+  /** Size of the commands in the answer to one log query. */
   logQueryBytesMax: 4 * 1024 * 1024,
+  /** Number of concurrent log queries on a host. */
   logQueriesMax: 64,
   /** Applied entries that one replica keeps in memory for slow followers. */
   logCacheBytesMax: 1024 * 1024,
@@ -34,27 +35,30 @@ export const LIMITS = {
    */
   logSegmentsMax: 6,
   /**
-   * When the log has more segments than this, the entries of the oldest segment that are still needed are copied to a
-   * new segment, at no more than `logRelocateBytesPerSecond`.
+   * When the log has more segments than this, the still-needed entries of the oldest segment are copied to a new
+   * segment, at no more than `logRelocateBytesPerSecond`.
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
   /**
-   * Relocation (see `logSegmentsRelocate`) normally starts only after no compaction has shrunk the oldest segment for
-   * this long.
+   * Relocation (see `logSegmentsRelocate`) normally starts only when this much time has passed without a compaction
+   * that shrinks the oldest segment.
    */
   logRelocatePatienceMs: 2_000,
   /**
-   * If needed entries fill more segments than this, the largest logs are compacted even if members still need them to
-   * catch up.
+   * If the still-needed entries fill more segments than this, the largest logs are compacted, even if members need
+   * those entries to catch up.
    */
   logSegmentsPinned: 8,
   /**
-   * Limits on the number of log segments that the entries which are still needed may fill. Above `logSegmentsLive`, the
-   * replicas whose entries use the most space reject proposals. Above `logSegmentsLiveMax`, those replicas also reject
-   * entries from leaders on other hosts.
+   * If the still-needed entries fill more log segments than this, the replicas whose entries use the most space reject
+   * proposals.
    */
   logSegmentsLive: 10,
+  /**
+   * If the still-needed entries fill more log segments than this, the replicas whose entries use the most space also
+   * reject entries from leaders on other hosts.
+   */
   logSegmentsLiveMax: 14,
   /**
    * No replica accepts proposals while the log has more segments than this and less than half of their data is still
@@ -62,16 +66,19 @@ export const LIMITS = {
    */
   logSegmentsBusy: 15,
   /**
-   * Upper bounds of the two parts of a host's disk reserve. The first is the free space below which objects may only
-   * delete data. The second is the size of a reserve file, which the host shrinks step by step when the disk is full
-   * (nodehost/datadir/disk-reserve.ts).
+   * Upper bound of the free space in a host's disk reserve. When less than the reserved space is free, objects may only
+   * delete data.
    */
   diskReserveFreeBytesMax: 64 * 1024 * 1024,
+  /**
+   * Upper bound of the size of the reserve file, the other part of a host's disk reserve. The host shrinks this file
+   * step by step when the disk is full (nodehost/datadir/disk-reserve.ts).
+   */
   diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
    * Budget for the snapshots that one host saves concurrently. Each save uses `snapshotSaveCost` of the budget,
-   * depending on the size of the replica's last snapshot. So a host saves two big snapshots at a time, or more small
-   * ones, which mostly wait for the disk.
+   * depending on the size of the replica's last snapshot. So a host saves two big snapshots at a time, or a larger
+   * number of small snapshots, whose saves mostly wait for the disk.
    */
   snapshotSavesBudget: 8,
   snapshotSaveCost: { small: 1, unknown: 2, big: 4 },
@@ -83,8 +90,9 @@ export const LIMITS = {
   /** Maximum number of events that are delivered to listeners in one batch, before other work gets to run. */
   eventsPerDelivery: 64,
   /**
-   * Maximum number of quiesced shards (idle shards that send no heartbeats) that are woken in one turn (one pass of the
-   * host over its ready replicas). It prevents all shards of a dead host from starting elections simultaneously.
+   * Maximum number of quiesced shards that are woken in one turn. A quiesced shard is idle and sends no heartbeats. A
+   * turn is one pass of the host over its ready replicas. The limit prevents all shards of a dead host from starting
+   * elections simultaneously.
    */
   restWakesPerTurnMax: 256,
   /** Maximum number of received messages that wait for one replica to process them. */
@@ -111,8 +119,9 @@ export const LIMITS = {
   snapshotStreamsOutMax: 4,
   snapshotStreamsInMax: 4,
   snapshotsKeptMax: 2,
-  /** Number of external files of one snapshot, and size of the metadata of each. */
+  /** Number of external files of one snapshot. */
   snapshotFilesMax: 1024,
+  /** Size of the metadata of each external file of a snapshot. */
   snapshotFileMetadataBytesMax: 4096,
   /**
    * Default limit for the snapshot bytes that a host sends per second over all streams. The same limit applies to
@@ -139,8 +148,9 @@ export const LIMITS = {
   /** Range of the time after which unused sessions expire. */
   sessionTimeoutMsMin: 1_000,
   sessionTimeoutMsMax: 30 * 24 * 3_600_000,
-  /** Time limit for the check of an LMDB environment before it is opened: a fixed part, plus time for its size. */
+  /** The fixed part of the time limit for checking an LMDB environment before it is opened. */
   lmdbWalkMs: 60_000,
+  /** The time limit for checking an LMDB environment grows by one millisecond for this many bytes of its size. */
   lmdbWalkBytesPerMs: 10_000,
   /**
    * An LMDB environment may have to be checked before it is opened, for example after a crash. That check runs on a
@@ -153,20 +163,19 @@ export const LIMITS = {
   dataCheckIntervalMsMin: 1_000,
   /** Rate at which a data check reads from disk: the periodic check, the check after a crash, or that of a scrub. */
   dataCheckBytesPerSecond: 100_000_000,
-  /**
-   * Maximum sizes: the first for the state of one replicated object, the second for the arguments of a message or the
-   * answer of a command.
-   */
+  /** Maximum size of the state of one replicated object. */
   objectStateBytesMax: 1024 * 1024,
+  /** Maximum size of the arguments of a message, or of the answer of a command. */
   objectCallBytesMax: 64 * 1024,
-  /** Maximum sizes: the first for the arguments of a command or query, the second for the answer of a query. */
+  /** Maximum size of the arguments of a command or query. */
   objectArgumentBytesMax: 1024 * 1024,
+  /** Maximum size of the answer of a query. */
   objectQueryBytesMax: 4 * 1024 * 1024,
   /** Size of one row of a collection. */
   objectRowBytesMax: 1024 * 1024,
   /**
-   * Total size of everything that a command writes if it changes rows of a collection. It is below the 4 MiB of a log
-   * entry, because the command shares its entry with up to 512 KiB of other commands.
+   * If a command changes rows of a collection, this limits the total size of everything that it writes. The limit is
+   * below the 4 MiB of a log entry, because the command shares its entry with up to 512 KiB of other commands.
    */
   objectOutcomeBytesMax: 3 * 1024 * 1024,
   /** Number and size of the rows that one `list` of a collection returns. */
@@ -205,10 +214,11 @@ export const LIMITS = {
    */
   objectEffectsBytesMax: 64 * 1024 * 1024,
   shardEffectsBytesMax: 128 * 1024 * 1024,
-  /** Default number of effects that run concurrently on a host: in total, and with the same type and name. */
+  /** Default total number of effects that run concurrently on a host. */
   objectRunningEffects: 1024,
+  /** Default number of effects with the same type and name that run concurrently on a host. */
   objectRunningEffectsEach: 256,
-  /** Time for which a host that stops lets its running effects finish. */
+  /** Time that a stopping host gives its running effects to finish. */
   objectEffectsFinishMs: 10_000,
   /**
    * When an object is due to expire, its overdue timers run ahead of the shard's backlog of timers, but only if the
@@ -216,16 +226,18 @@ export const LIMITS = {
    */
   objectHurriedTimersMax: 10_000,
   /**
-   * A shard keeps a list of the effects that failed permanently and have no `failed` handler, or whose object an import
-   * has replaced. These are the time for which an effect stays in that list, and the list's maximum length and size.
-   * The values affect how entries are applied, so they must not change.
+   * Time for which an effect stays in its shard's list of given-up effects. An effect enters that list if it failed
+   * permanently and has no `failed` handler, or if an import has replaced its object. This value and the next two
+   * affect how entries are applied, so they must not change.
    */
   objectGivenUpMs: 7 * 86_400_000,
+  /** Maximum length of a shard's list of given-up effects. It must not change; see `objectGivenUpMs`. */
   shardGivenUpMax: 1000,
+  /** Maximum size of a shard's list of given-up effects. It must not change; see `objectGivenUpMs`. */
   shardGivenUpBytesMax: 2 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
-  /** Calls of objects that wait or run on one host for one shard. */
+  /** Number of waiting or running object calls for one shard on one host. */
   objectCallsMax: 16_384,
   /** Maximum number of object calls that are packed into one block (see objects/call-block.ts). */
   blockCallsMax: 256,
@@ -248,10 +260,11 @@ export const LIMITS = {
    * twice this size all callers.
    */
   objectAnswersBytesMax: 64 * 1024 * 1024,
-  /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
+  /** Total size of the messages that one command sends. Each message counts as 300 bytes plus its key and arguments. */
   objectSentBytesMax: 512 * 1024,
   /**
-   * Limits two sizes: a shard's undelivered messages for one other shard, and its received messages that wait to run.
+   * Maximum size of a shard's undelivered messages to any one other shard. The same limit applies separately to the
+   * messages that the shard has received and that wait to run.
    */
   objectMessagesBytesMax: 64 * 1024 * 1024,
   /**
@@ -292,10 +305,14 @@ export const LIMITS = {
    * this time.
    */
   peerSequenceLagMs: 1_000,
-  /** Interval at which a writing host tells the hosts of all other members how far its log is durable. */
+  /**
+   * While a host is writing, it reports at this interval how far its log is durable. It sends the report to the hosts
+   * of all other members.
+   */
   peerBeatMs: 1_000,
-  /** Number of data directories of peers, and of replicas of peers, that a host remembers. */
+  /** Number of peers' data directories that a host remembers. */
   peerDataSetsMax: 10_000,
+  /** Number of peers' replicas that a host remembers. */
   peerReplicasMax: 262_144,
   /**
    * A host uses the messages of a peer or replica only after its record of the sender's identity is durable. This is
@@ -307,8 +324,8 @@ export const LIMITS = {
   reportsWaitingMax: 1024,
   eventRingEntriesMax: 1000,
   /**
-   * A request to create a shard can carry a key that identifies its retries. The masters remember this many keys of
-   * deleted shards, so that a late retry creates no new shard.
+   * A request to create a shard can carry a key that identifies its retries. The masters remember this many such keys
+   * for deleted shards, so that a late retry does not create a new shard.
    */
   spentKeysMax: 100_000,
   /** Length of ids, names, addresses, and label keys and values in control messages. */

@@ -1,6 +1,6 @@
 /**
- * The disk of a real process. Uses the callback API of node:fs, which has half the overhead of fs/promises: that
- * matters for the log, which writes once per append.
+ * The disk of a real process. It uses the callback API of node:fs, which has half the overhead of fs/promises. The
+ * overhead matters because the log writes once per append.
  *
  * Invariants: a durable write is one system call where O_DSYNC works (Linux), otherwise write + fdatasync. A handle is
  * closed only after its last operation has settled, so that a stuck write can never hit a reused descriptor.
@@ -16,8 +16,8 @@ const FILE_MODE = 0o600;
 const DIRECTORY_MODE = 0o700;
 
 /**
- * True if O_DSYNC makes a write durable. On macOS the flag exists, but the data does not reach the storage medium.
- * There fdatasync is used, which libuv implements with F_FULLFSYNC.
+ * True if O_DSYNC makes a write durable. On macOS the flag exists, but the data does not reach the storage medium. So
+ * macOS uses fdatasync instead, which libuv implements with F_FULLFSYNC.
  */
 const O_DSYNC_HONOURED = process.platform === "linux";
 
@@ -27,8 +27,8 @@ export function createRealFiles(): Files {
 
 /**
  * Returns the size and free space of a file system. As in `df`, blocks that are reserved for root are not part of the
- * size. Blocks are counted in units of `frsize`. Older versions of Node report only `bsize`, which is usually the same,
- * but is 256 times as large on virtiofs.
+ * size. Blocks are counted in units of `frsize`. Older versions of Node report only `bsize`. It usually equals
+ * `frsize`, but is 256 times as large on virtiofs.
  */
 export async function diskSpace(path: string): Promise<DiskSpace> {
   const stats = await call<fs.StatsFs & { readonly frsize?: number }>((done) => fs.statfs(path, done));

@@ -18,7 +18,10 @@ export function mismatch(name: string, value: unknown, expected: string): string
   return `${name} is ${formatForMessage(value)}, expected ${expected}`;
 }
 
-/** Formats a value for a message: keeps NaN and Infinity, which JSON cannot express, and truncates long objects. */
+/**
+ * Formats a value for an error message. It keeps NaN and Infinity, which JSON cannot express, and truncates long
+ * objects.
+ */
 export function formatForMessage(value: unknown): string {
   if (typeof value !== "object") return typeof value === "string" ? JSON.stringify(value) : String(value);
   try {

@@ -67,8 +67,8 @@ export function splitList(text: string): string[] {
 }
 
 /**
- * Parses the masters' addresses from a setting, which is a string or a list. A bare port means this machine. Undefined
- * if there is no address, or an invalid one.
+ * Parses the masters' addresses from a setting, which is a string or a list. A bare port means this machine. Returns
+ * undefined if there is no address, or if any address is invalid.
  */
 export function parseMasterList(value: unknown): readonly string[] | undefined {
   const items = Array.isArray(value) ? value : splitList(String(value ?? ""));
@@ -80,7 +80,8 @@ export function parseMasterList(value: unknown): readonly string[] | undefined {
 }
 
 /**
- * Returns `address` with the port of `bound`. It is used to announce a port that the operating system chose at binding.
+ * Returns `address` with the port of `bound`. Use it to announce the port that the operating system chose when the
+ * socket was bound.
  */
 export function withPortOf(address: string, bound: string): string {
   return address.slice(0, address.lastIndexOf(":")) + bound.slice(bound.lastIndexOf(":"));

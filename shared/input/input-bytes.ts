@@ -16,7 +16,10 @@ const encoder = new TextEncoder();
  */
 const SHORT_TEXT = 64;
 
-/** Converts a caller's argument to bytes. Throws DL_ERR_INVALID_ARGUMENT, whose message calls the argument `name`. */
+/**
+ * Converts a caller's argument to bytes. Throws DL_ERR_INVALID_ARGUMENT. `name` is the name of the argument in the
+ * error message.
+ */
 export function inputBytes(value: BytesInput, name: string): Uint8Array {
   if (value instanceof Uint8Array) return value;
   const given: unknown = value;
@@ -56,8 +59,8 @@ function shortAscii(text: string): Uint8Array | undefined {
 }
 
 /**
- * Converts an array of bytes, or a typed array with one byte per element. That includes a Uint8Array of another realm,
- * such as that of a test runner. Undefined for any other value.
+ * Converts an array of bytes, or a typed array with one byte per element, to a Uint8Array. It also accepts a Uint8Array
+ * from another JavaScript realm, such as a test runner's realm. Returns undefined for any other value.
  */
 export function asBytes(value: unknown): Uint8Array | undefined {
   if (value instanceof Uint8Array) return value;
@@ -76,7 +79,7 @@ function firstNonByte(values: ArrayLike<unknown>): number {
   return -1;
 }
 
-/** Converts each element of a list. A string is refused, although it is iterable. */
+/** Converts each element of a list to bytes. A string in place of the list is refused, although it is iterable. */
 export function inputBytesList(values: readonly BytesInput[], name: string): Uint8Array[] {
   const given: unknown = values;
   if (!Array.isArray(given)) {

@@ -1,6 +1,6 @@
 /**
  * Reads text files as editors save them: UTF-8 or UTF-16 with a byte-order mark, and any line ends. Other encodings are
- * refused, because names and passwords would silently get U+FFFD.
+ * refused, because characters in names and passwords would silently be replaced by U+FFFD.
  */
 import { OpError } from "../errors.js";
 
@@ -22,7 +22,7 @@ function hexOf(bytes: Uint8Array, count: number): string {
   return [...bytes.subarray(0, count)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Names the format, if the first bytes show that `decoderFor` cannot read the file. */
+/** Returns the name of the file's format, if the first bytes show that `decoderFor` cannot read the file. */
 export function encodingProblem(bytes: Uint8Array): string | undefined {
   const first = hexOf(bytes, 4);
   return NON_TEXT_FORMATS.find(([mark]) => mark.test(first))?.[1];

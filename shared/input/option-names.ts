@@ -1,10 +1,10 @@
-/** Finds fields of an options object that are not options, and so would be ignored. */
+/** Finds unknown fields in an options object. Such fields would be ignored. */
 import { closestSpelling } from "./nearest.js";
 
 /** An object that has every option name of a type as a key. The compiler checks that no name is missing. */
 export type OptionNames<Options> = Readonly<Record<keyof Options, true>>;
 
-/** A field of an options object that is not an option, such as a misspelled one. */
+/** An unknown field in an options object, such as a misspelled option. */
 export interface UnknownField {
   readonly name: string;
   /** The most similar option, if there is one. */

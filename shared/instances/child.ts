@@ -13,7 +13,7 @@ export interface ChildExit {
 
 /** The callbacks through which the parent learns what happens to the process of one instance. */
 export interface ChildListener {
-  /** Called when the instance is ready. `facts` is the value that it passed to `sendReady`. */
+  /** Called when the instance is ready. `facts` is the value that the instance passed to `sendReady`. */
   ready(facts: unknown): void;
   /** Called when the instance reports, through `sendBehind`, whether its replicas are still catching up. */
   behind(isBehind: boolean): void;
@@ -56,13 +56,13 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     hasExited = true;
   };
   child.once("exit", (code, signal) => exited({ code, signal }));
-  // The event "error" is also emitted if a message cannot be sent to an exiting process. So it counts as an exit only
-  // if the process was never spawned.
+  // The event "error" is also emitted if a message cannot be sent to an exiting process. So the event counts as an exit
+  // only if the process was never spawned.
   child.on("error", () => {
     if (child.pid === undefined) exited({ code: null, signal: null });
   });
   return {
-    // Without a callback, a failure would be thrown.
+    // The empty callback is needed: without it, a failure to send would be thrown.
     send: (message) => void (child.connected && child.send(message, () => {})),
     release: () => void (child.connected && child.disconnect()),
     kill: () => void child.kill("SIGKILL"),

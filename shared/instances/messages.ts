@@ -1,4 +1,4 @@
-/** Messages between the process that starts instances and the process of each instance, on their IPC channel. */
+/** The IPC messages between the parent process, which starts the instances, and the process of each instance. */
 import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError } from "../errors.js";
 
 /**
@@ -23,13 +23,15 @@ export type FromInstance =
   /** `facts` is the value that the instance passed to `sendReady`. */
   | { readonly event: "ready"; readonly facts: unknown }
   /**
-   * While `isBehind` is true, the instance is running but catching up, and all instances are told that it is not ready.
+   * While `isBehind` is true, the instance is running but catching up, and the parent reports it to all instances as
+   * not ready.
    */
   | { readonly event: "behind"; readonly isBehind: boolean }
   | { readonly event: "failed"; readonly failure: Failure };
 
-/** Why an instance did not start. `code` is empty for errors that are not an OpError. */
+/** Why an instance did not start. */
 interface Failure {
+  /** Empty if the error is not an OpError. */
   readonly code: ErrorCode | "";
   readonly message: string;
   /** The message of the error's cause. It shows whether the failure is transient or permanent. */

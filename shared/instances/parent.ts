@@ -6,8 +6,8 @@ import { OpError } from "../errors.js";
 import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
 
 /**
- * The connection of an instance (one of several processes of a program on this machine) to its parent process, together
- * with the parent's start message.
+ * An instance's connection to its parent process, together with the parent's start message. An instance is one of
+ * several processes of a program on this machine.
  */
 export interface Parent extends StartMessage {
   /** The numbers of the instances on this machine that are not ready. */
@@ -15,14 +15,15 @@ export interface Parent extends StartMessage {
   /** Tells the parent that this instance is ready. `facts` is passed to the supervisor's `onReady`. */
   sendReady(facts?: unknown): void;
   /**
-   * Tells the parent whether this instance is catching up. While it is, it stays in `notReady`, even after `sendReady`.
+   * Tells the parent whether this instance is catching up. While the instance is catching up, it stays in `notReady`,
+   * even after `sendReady`.
    */
   sendBehind(isBehind: boolean): void;
   /** Tells the parent why this instance did not start. Resolves when the process may exit. */
   sendFailure(error: unknown): Promise<void>;
 }
 
-/** Waits for the first message of the parent. Rejects if there is no parent, or if it exits. */
+/** Waits for the first message of the parent. Rejects if there is no parent, or if the parent exits. */
 export async function awaitParent(): Promise<Parent> {
   const orphaned = (): OpError =>
     new OpError("DL_ERR_INVALID_OPERATION", "this program runs one of several instances: their parent starts it");

@@ -18,7 +18,10 @@ const FOLDER = "instances";
 const MANY_CORES = 3;
 const INSTANCE_BYTES = 512 * 2 ** 20;
 
-/** Directory of an instance: `directory` itself for the first one, `instances/2` and so on below it for the others. */
+/**
+ * Returns the directory of an instance. Instance 1 uses `directory` itself. The others use its subdirectories
+ * `instances/2`, `instances/3` and so on.
+ */
 export function instanceDirectory(directory: string, instance: number): string {
   return instance === 1 ? directory : join(directory, FOLDER, String(instance));
 }
@@ -30,7 +33,7 @@ export function instancePort(port: number, instance: number): number {
 
 /**
  * Returns the `host:port` of an instance, given the address of instance 1. An invalid address is returned unchanged, so
- * that opening it fails with an error that names it.
+ * that the later attempt to open it fails with an error that names the address.
  */
 export function instanceAddress(address: string, instance: number): string {
   const parsed = parseHostPort(address);
@@ -39,8 +42,8 @@ export function instanceAddress(address: string, instance: number): string {
 
 /**
  * Returns the labels of an instance. If `machine` is given, all instances get it as the default for their label
- * `machine`, because they fail together. From instance 2 on, the instance number is appended to the label `name`,
- * because a name must identify one host.
+ * `machine`, because the instances fail together. From instance 2 on, the instance number is appended to the label
+ * `name`, because a name must identify one host.
  */
 export function instanceLabels(
   labels: Readonly<Record<string, string>> | undefined,

@@ -34,7 +34,10 @@ interface Instance {
   isBehind: boolean;
   /** Why the last start failed, if the process said so. */
   failure: Error | undefined;
-  /** Exponent of the restart backoff: exits since the instance last stayed ready for `STEADY_MS`. */
+  /**
+   * The exponent of the restart backoff. It is the number of exits since the instance last stayed ready for
+   * `STEADY_MS`.
+   */
   failures: number;
   restart: TimerHandle | undefined;
 }
@@ -76,8 +79,8 @@ export class Supervisor {
   }
 
   /**
-   * Asks all instances to shut down gracefully, and kills those that still run after `limitMs`. Resolves when all have
-   * exited, to true if every exit code was 0.
+   * Asks all instances to shut down gracefully, and kills those that still run after `limitMs`. Resolves when all
+   * instances have exited. The result is true if every exit code was 0.
    */
   async stop(limitMs: number): Promise<boolean> {
     this.#release();

@@ -17,8 +17,8 @@ import { isOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix
 import { ValueReader, ValueWriter } from "./value.js";
 
 /**
- * A call whose arguments have more bytes than this is sent separately, and so is a larger answer. Packing them into a
- * block would only add a copy.
+ * A call is sent separately if its arguments have more bytes than this. So is an answer with more bytes than this.
+ * Packing such a call or answer into a block would only add a copy.
  */
 export const PACKED_BYTES_MAX = 1024;
 /** Usual size of a call or an answer, to size the buffer. */
@@ -36,8 +36,8 @@ export interface BlockHeader {
 type MethodName = Pick<ObjectCall, "type" | "name">;
 
 /**
- * True if the call can be sent in a block. It cannot if its arguments are large, or if packing would alter its id.
- * Shard operations and calls made on behalf of a user (see `BROWSER_TYPE_PREFIX`) cannot either, because they need a
+ * True if the call can be sent in a block. False if its arguments are large, or if packing would alter its id. Also
+ * false for shard operations and for calls made on behalf of a user (see `BROWSER_TYPE_PREFIX`), because they need a
  * role or a field that a block does not carry.
  */
 export function isPackable(call: ObjectCall): boolean {
@@ -57,8 +57,9 @@ export class CallPacker {
   readonly #writer = new ValueWriter(Number.POSITIVE_INFINITY, 16 * USUAL_BYTES);
   readonly #methods: MethodName[] = [];
   /**
-   * The highest `confirmed` (the call number up to which the client has received its answers) of the added calls. The
-   * value is valid for all calls of the block, because a client never withdraws a confirmation.
+   * The highest `confirmed` among the added calls. `confirmed` is the call number up to which the client has received
+   * its answers. The highest value is valid for all calls of the block, because a client never withdraws a
+   * confirmation.
    */
   confirmed = 0;
 

@@ -1,8 +1,8 @@
 /**
  * Warnings about calls that are valid, but probably not what their author meant. The calls keep their meaning.
  *
- * Invariant: the text of a warning contains no keys or values. They may be private, and would defeat the deduplication
- * of warnings.
+ * Invariant: the text of a warning contains no keys or values. Keys and values may be private, and would defeat the
+ * deduplication of warnings.
  */
 
 /** Maximum number of warnings that are remembered. It bounds the memory use if the calls come from generated code. */
@@ -58,7 +58,7 @@ export class CallWarnings {
 
 /**
  * Warns about unknown options of the method `keys`, which accepts no conditions and always yields all keys of a type.
- * `known` lists its valid options.
+ * `known` lists the valid options of `keys`.
  */
 export function checkKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
   if (options === undefined || options === null) return;

@@ -56,7 +56,7 @@ export interface ChangedObject<State = unknown, Collections = unknown> {
   readonly removed: false;
   /** Version of the definition that wrote the state. */
   readonly version: number;
-  /** The whole state as it is stored, without `migrate`. */
+  /** The whole state as it is stored. `migrate` has not been applied to it. */
   readonly state: State;
   /** The collections that have changed, by name. */
   readonly collections: unknown extends Collections
@@ -70,7 +70,7 @@ export interface ChangedObject<State = unknown, Collections = unknown> {
 
 /** The changes of one collection. Apply `cleared` first. No key is both in `set` and in `deleted`. */
 export interface ChangedRows<Value = unknown> {
-  /** If true, delete all rows that you have of this collection. */
+  /** If true, delete all rows from your copy of this collection. */
   readonly cleared: boolean;
   /** Rows as they are stored, each with the version of the definition that wrote it. */
   readonly set: readonly { readonly key: RowKey; readonly value: Value; readonly version: number }[];
@@ -89,8 +89,9 @@ export interface ChangeLogStatus {
 /** A client's request for the next changes of one shard. */
 export interface ChangesRequest extends BacklogRequest {
   /**
-   * The position from the last page of this shard, or of a shard from which it descends through one or more splits. If
-   * it is undefined, the answer is an empty page whose position starts the listing of all existing objects.
+   * The position that the last page returned. That page came from this shard, or from a shard from which this shard
+   * descends through one or more splits. If the field is undefined, the answer is an empty page, and the position of
+   * that page starts the listing of all existing objects.
    */
   readonly position: Uint8Array | undefined;
   /**

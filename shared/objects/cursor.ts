@@ -2,12 +2,13 @@
  * The position of a client that follows a collection (`follow`), and its string form, the cursor. Browser clients load
  * this file too.
  *
- * Invariant: a cursor is also the id of the row's server-sent event, which hosts of all versions must be able to parse.
- * `follow` delivers only rows with integer keys, so a string in its option `after` is always a cursor and never a key.
+ * Invariant: a cursor is also the id of the row's server-sent event, and hosts of all versions must be able to parse
+ * that id. `follow` delivers only rows with integer keys, so a string in its option `after` is always a cursor and
+ * never a key.
  */
 import { invalid } from "../input/arguments.js";
 
-/** The maximum of `follow`'s option `last`, the number of rows before the end of a collection at which it begins. */
+/** The maximum value of `follow`'s option `last`. The reader begins `last` rows before the end of the collection. */
 export const FOLLOW_LAST_ROWS_MAX = 10_000;
 
 /** The position of a `follow` reader in a collection. */
@@ -18,7 +19,7 @@ export interface FollowPosition {
    */
   born: number;
   after: number;
-  /** Number of rows before the end at which the reader begins. Undefined once a host has resolved that to a key. */
+  /** The reader begins this many rows before the end. Undefined once a host has resolved this number to a key. */
   last?: number | undefined;
   readonly untilRemoved?: boolean | undefined;
   /** True if the reader has seen that the object exists, even if the object had no row yet. */

@@ -24,7 +24,10 @@ export function checkDeadlineNotTooFar({ latestMs }: CallId, now: number): void 
   throw new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: fieldsOf(latestMs, now) });
 }
 
-/** Returns the shard's time when it refused the call because of its deadline. Undefined for all other errors. */
+/**
+ * If a shard refused the call because of the call's deadline, returns the shard's time at that refusal. Returns
+ * undefined for all other errors.
+ */
 export function shardTimeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
   return isOpError(error) && error.lateMs !== undefined ? latestMs + error.lateMs : undefined;
 }

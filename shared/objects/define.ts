@@ -29,7 +29,7 @@ import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Stat
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
 
-/** Makes a query that returns a promise a compile error, because queries must run synchronously. */
+/** Causes a compile error if a query returns a promise, because queries must run synchronously. */
 type Synchronous<M> = {
   readonly [K in keyof M]: M[K] extends (...args: never[]) => never
     ? M[K]
@@ -345,8 +345,8 @@ export function copyAsStored(state: unknown, what: string, { exact, strict }: Om
 
 /**
  * Validates the initial state, and throws if it cannot be encoded. A part that encoding would silently lose, such as a
- * getter, only causes a warning, because this check runs while the application's module loads, and an exception there
- * would stop the hosts that run the module.
+ * getter, only causes a warning. The reason is that this check runs while the application's module loads, and an
+ * exception at that time would stop the hosts that run the module.
  */
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);
