@@ -32,11 +32,9 @@ import {
 } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
-/**
- * `HELD_BYTES_MAX` is the memory limit for imported rows that wait in the client for their object's record. `ROW_BYTES`
- * is the memory overhead of one row besides its key and value.
- */
+/** The memory limit for imported rows that wait in the client for their object's record. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
+/** The memory overhead of one row besides its key and value. */
 const ROW_BYTES = 200;
 /**
  * How many collections are staged (sent ahead of their objects) concurrently, so that their log entries share disk
@@ -45,7 +43,8 @@ const ROW_BYTES = 200;
 const CONCURRENT_STAGES = 32;
 /**
  * The largest window, in pages, for one request that stages rows (sends them ahead of their object). A request may
- * exceed the window by one page (`partsOf`). It still fits into one log entry, even if the last row has 1 MiB.
+ * exceed the window by one page (`partsOf`). Such a request still fits into one log entry, even if its last row is 1
+ * MiB in size.
  */
 const PART_PAGES_MAX = 10;
 
@@ -127,12 +126,13 @@ interface Target {
 /** The imported rows of one collection, which are collected until the record of their object is read. */
 interface Gathered extends Target {
   readonly name: string;
-  /** The location of its first record in the input. */
+  /** The location in the input of the collection's first record. */
   readonly place: string;
   readonly keys: Fingerprints;
   checksum: number;
-  /** The rows that have not been sent to the shard yet, and their encoded size. */
+  /** The rows that have not been sent to the shard yet. */
   rows: EncodedRow[];
+  /** The encoded size of `rows`. */
   bytes: number;
   staged: { readonly id: string; parts: number } | undefined;
 }
@@ -141,8 +141,8 @@ interface Gathered extends Target {
 export interface ImportedRows {
   readonly collections: readonly EncodedCollection[];
   /**
-   * The names of the collections that have rows in the import, or whose number of rows in separate records is stated in
-   * the object's record.
+   * The names of the collections that the import covers. A collection is covered if it has rows in the import, or if
+   * the object's record states a count for it in `separateRows`.
    */
   readonly covered: readonly string[];
   /** The checksum of all rows. It does not depend on their order, or on how they were divided into records. */
@@ -154,21 +154,24 @@ export interface ImportedRows {
 interface Acceptance {
   /** The shard's error if the object definition does not declare the collection, and otherwise undefined. */
   readonly refusal: OpError | undefined;
-  /** True if the shard can store the rows, if necessary as a collection that the definition no longer declares. */
+  /**
+   * True if the shard can store the rows. It may have to store them as a collection that the object definition no
+   * longer declares.
+   */
   readonly isStorable: boolean;
 }
 
 /**
  * Collects the rows during one pass over the records of an import. Rows from separate records wait in memory and are
- * sent together with their object, because staging them (sending them ahead) costs a log entry. They are staged if they
- * fill the transfer window or exceed the memory limit, or if they do not fit into one page with the object's other
- * rows.
+ * sent together with their object, because staging them (sending them ahead) costs a log entry. The rows are staged
+ * only if they fill the transfer window or exceed the memory limit, or if they do not fit into one page with the
+ * object's other rows.
  */
 export class RowImport {
   readonly #operate: CallShardOperation;
   readonly #writes: boolean;
   readonly #warn: RecordWarningHandler;
-  /** The rows whose object's record has not been read yet, by object and then by collection. */
+  /** The rows that wait for the record of their object. They are keyed by object, and then by collection name. */
   readonly #ahead = new Map<string, Map<string, Gathered>>();
   /** The collections that have rows in memory. */
   readonly #held = new Set<Gathered>();
@@ -232,8 +235,8 @@ export class RowImport {
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
       // An export writes the field `last` for every collection, so a collection without `last` was not written by an
-      // export. If it is also unknown, it is rejected: it is more likely a misspelling than a collection that the
-      // definition no longer declares.
+      // export. Reject such a collection if the definition lacks it: its name is more likely a misspelling than a
+      // collection that the definition no longer declares.
       if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
       if (!isStorable) continue;
       if (refusal !== undefined && hasRows) {
@@ -253,8 +256,9 @@ export class RowImport {
   }
 
   /**
-   * Call it at the end of the input. Throws if rows are left over, because no record with their object's state has
-   * followed them. `hasCome` only chooses the error's advice: it says whether that record came earlier in the input.
+   * Must be called at the end of the input. Rows in separate records must be followed by the record with their object's
+   * state. Throws if that record has not followed. `hasCome` says whether the object's record came earlier in the
+   * input, and affects only the advice in the error.
    */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, collections] of this.#ahead) {
@@ -274,8 +278,8 @@ export class RowImport {
   }
 
   /**
-   * Adds rows to a collection. A row that an earlier record already had with the same value is harmless, and counts
-   * once.
+   * Adds rows to a collection. A row may repeat a row of an earlier record if the value is the same. Such a duplicate
+   * is harmless, and the row counts once.
    */
   async #add(gathered: Gathered, given: unknown): Promise<void> {
     const what = `${gathered.name} of ${nameOf(gathered)}`;
@@ -354,8 +358,8 @@ export class RowImport {
 }
 
 /**
- * Throws unless each collection has as many rows in separate records as the object's record states. Returns the names
- * of the collections for which it states a number.
+ * Compares the number of rows in each collection's separate records with the count in `record.separateRows`, and throws
+ * if they differ. Returns the names of the collections that have a count in `separateRows`.
  */
 function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
   const { separateRows } = record;

@@ -1,7 +1,8 @@
 /**
  * Reads the change log of one shard, page by page, for one reader of the change feed. An item of the log says what has
- * changed, without the value. When a page does not reach the end of the log, the reader is behind. It then first
- * collects a backlog: the remaining items, without duplicates. Afterwards it asks for their values.
+ * changed, without the value. When a page does not reach the end of the log, the reader is behind. The reader then
+ * catches up in two steps. It collects a backlog, which is the remaining items without duplicates, and then it asks for
+ * the values of those items.
  *
  * Invariants: the items of each object are delivered in log order. Each page begins with the oldest undelivered item,
  * so the reader's position in the log advances. The position never passes an undelivered item, so the backlog can be
@@ -48,7 +49,7 @@ export class ShardFeed {
 
   /**
    * Reads the next page of changes. `from` is the position that the previous page returned. `backlogBytesMax` limits
-   * the heap that a new backlog takes.
+   * the heap memory that a new backlog uses.
    */
   async read(from: Uint8Array | undefined, backlogBytesMax: number): Promise<SizedChangesPage> {
     let position = from;
@@ -75,8 +76,9 @@ export class ShardFeed {
    * Discards the finished backlog, adjusts the page size, and returns the page.
    *
    * The page size matters for point-in-time recovery: the feed can set a mark only if a single page delivers all
-   * outstanding changes. If the changes that were written while a backlog was delivered again exceed one page, pages
-   * are too small for that, so their size doubles. It halves again when most of their space is unused.
+   * outstanding changes. New changes are written while a backlog is being delivered. If these changes also exceed one
+   * page, the pages are too small for a mark, so the page size doubles. The size halves again when most of a page's
+   * space is unused.
    */
   #endBacklog(page: SizedChangesPage): SizedChangesPage {
     if (this.#backlog !== undefined && page.unread !== undefined) {

@@ -8,9 +8,9 @@ import type { ShardId } from "../../types/ids.js";
 import type { PageWindow } from "./page-window.js";
 
 /**
- * A function that takes the error of a request to a shard. If the shard was split, it resolves to its successors: the
- * shards that now have its slots (its range of key hashes), in the order of the slots. Otherwise it rejects with that
- * error.
+ * A function that takes the error of a request to a shard. If the shard was split, the function resolves to the shard's
+ * successors, in the order of their slots. The successors are the shards that now have the split shard's slots (its
+ * range of key hashes). If the shard was not split, the function rejects with the given error.
  */
 export type SplitSuccessorFinder = (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]>;
 
@@ -47,7 +47,7 @@ export interface Paged<Page, Position> {
 
 /**
  * Yields all pages of each shard, one shard after the other, starting at the position `first` in each shard. If a shard
- * is split, it continues with the successors.
+ * is split, reading continues with that shard's successors.
  */
 export async function* readShardPages<Page, Position>(
   successors: SplitSuccessorFinder,

@@ -36,7 +36,7 @@ export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectR
   return { ...(expiry && { expireAt: expiry.time }), ...(timers.length > 0 && { timers }) };
 }
 
-/** Yields separate export records for the timers of an object that did not fit into the object's record. */
+/** Yields separate export records for those timers that did not fit into their object's record. */
 export async function* timerRecords(
   operate: CallShardOperation,
   shardId: ShardId,
@@ -59,7 +59,10 @@ export interface ImportedTimers {
 /** Collects and checks the timers during one pass over the records of an import. */
 export class TimerImport {
   readonly #operate: CallShardOperation;
-  /** Timers that wait for their object, with the location of the first one in the input. */
+  /**
+   * The timers that wait for their object's record, keyed by object. `place` is the input location of the object's
+   * first timer.
+   */
   readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
   /**
    * The kinds of timers that a shard has already checked and accepted. A kind consists of the shard, type, version and
@@ -118,9 +121,9 @@ export class TimerImport {
   }
 
   /**
-   * Call it at the end of the input. A record with only timers must be followed by the record with their object's
-   * state. Throws if that record has not followed. `hasCome` only chooses the error's advice: it says whether that
-   * record was earlier in the input.
+   * Must be called at the end of the input. A record with only timers must be followed by the record with their
+   * object's state. Throws if that record has not followed. `hasCome` only chooses the error's advice: it says whether
+   * that record was earlier in the input.
    */
   end(hasCome: (what: string) => boolean): void {
     for (const [what, { place }] of this.#ahead) throw orphanedRecordsError("timers", what, place, hasCome(what));
@@ -128,8 +131,8 @@ export class TimerImport {
 }
 
 /**
- * Encodes the timers of a record, and its expiry as a timer with an empty name. A null, as databases return it, means
- * that the field is missing.
+ * Encodes the timers of a record, and its expiry as a timer with an empty name. If `timers` or `expireAt` is null, that
+ * field counts as missing, because databases return null for a missing value.
  */
 function encodeTimers(record: ObjectRecord): EncodedTimer[] {
   const what = nameOf(record);

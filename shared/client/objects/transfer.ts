@@ -38,11 +38,9 @@ export type { CallShardOperation };
 const RECORD_BYTES = 64;
 /** The maximum number of warnings about records that an import reports. Further ones are only counted. */
 const WARNINGS_MAX = 20;
-/**
- * `POSTPONED_BYTES_MAX` is the memory limit for the records that an import postpones to its end (`#postponed`).
- * `ENTRY_BYTES` is the memory overhead of one record besides its content.
- */
+/** The memory limit for the records that an import postpones to its end (`#postponed`). */
 const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
+/** The memory overhead of one postponed record besides its content. */
 const ENTRY_BYTES = 600;
 const HELD_BACK = "imported timers, alarms and expiries may be held back until you repeat the import and it finishes";
 const ONLY_RELEASED =
@@ -56,11 +54,11 @@ export interface ImportOptions {
   /** Overwrites objects that exist. Default false. */
   readonly replace?: boolean;
   /**
-   * If true, a record with `ifRevision` updates its object, which keeps its unfinished effects and the replies that it
-   * awaits. Needs feature level 8. Default false: these effects and replies are dropped.
+   * If true, a record with `ifRevision` updates its object, and the object keeps its unfinished effects and the replies
+   * that it awaits. Needs feature level 8. Default false: these effects and replies are dropped.
    */
   readonly keepWork?: boolean;
-  /** Makes all checks and writes nothing, so both counts are 0. Default false. */
+  /** Makes all checks and writes nothing, so `imported` and `skipped` are 0 in the result. Default false. */
   readonly dryRun?: boolean;
   /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
   readonly placeOf?: (position: number) => string;
@@ -82,7 +80,10 @@ export interface ImportCounts {
    * if there are none.
    */
   readonly conflicts?: readonly { readonly type: string; readonly key: string }[];
-  /** The replaced objects that have lost unfinished effects or awaited replies. Absent if none, and below feature level 8. */
+  /**
+   * The replaced objects that have lost unfinished effects or awaited replies. Absent if there are none, and always
+   * absent below feature level 8.
+   */
   readonly droppedWork?: readonly { readonly type: string; readonly key: string }[];
 }
 
@@ -111,8 +112,8 @@ export async function* exportShards(
     return { page: { shardId, records }, next: next.types.length > 0 ? next : undefined };
   };
   for await (const { shardId, records } of readShardPagesWithPrefetch(successors, shardIds, read, window)) {
-    // `shardId` can still be asked if that shard has been split meanwhile, because it then forwards the requests for
-    // the rows and timers of a single object.
+    // Requests can still go to `shardId` even if that shard has been split meanwhile. A split shard forwards the
+    // requests for the rows and timers of a single object.
     for (const record of records) yield* exportObjectRecords(operate, shardId, record);
   }
 }
@@ -132,9 +133,9 @@ export function withRevisions(operate: CallShardOperation): CallShardOperation {
  * from the previous answer, so a shard's requests cannot run concurrently. Instead, one request asks for all pages that
  * fit into the window (the number of pages that may be in flight).
  *
- * `window` measures pages by their number of records. A second window, `byBytes`, measures them by their bytes. It is
- * needed because pages of small objects may arrive fast, although the network could not transfer as many pages of large
- * objects.
+ * `window` measures pages by their number of records. A second window, `byBytes`, measures them by their bytes.
+ * `byBytes` is needed because pages of small objects may arrive fast even on a network that could not transfer the same
+ * number of pages of large objects.
  */
 function recordReader(operate: CallShardOperation, window: PageWindow) {
   const byBytes = new PageWindow();
@@ -231,8 +232,8 @@ export interface ImportTarget {
   /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
   readonly operateOnce?: CallShardOperation;
   /**
-   * Access to all shards, for suspending the timers of imported objects (import-hold.ts). Without it, the import works
-   * as it does below feature level 8, and gives no warning about that.
+   * Access to all shards, for suspending the timers of imported objects (import-hold.ts). If this field is omitted, the
+   * import works as it does below feature level 8, but gives no warning about the feature level.
    */
   readonly keyspace?: ImportKeyspaceAccess;
   /** The time of the hosts, for the warning about objects that have expired. */
@@ -245,10 +246,10 @@ interface PassParts extends ImportTarget {
   readonly keepWork: boolean;
   readonly writes: boolean;
   readonly onSkipped: ImportOptions["onSkipped"];
-  /** Gets the warnings that only the writing pass can give. */
+  /** Receives the warnings that only the writing pass can give. */
   readonly onResultWarning: (text: string) => void;
   /**
-   * Gets the warnings about records. Undefined if an earlier pass has already checked all records and given these
+   * Receives the warnings about records. Undefined if an earlier pass has already checked all records and given these
    * warnings.
    */
   readonly onWarning: ((text: string) => void) | undefined;
@@ -286,16 +287,19 @@ class Pass {
   /** The sum of the checksums of all objects so far. */
   #checksum = 0;
   /**
-   * The fields `#shardIds` and `#corrected` say whose suspended timers the import releases when it ends. A record with
-   * `ifRevision` is a conditional correction of an existing object. Such objects are in `#corrected`, and their timers
-   * are not released. The timers of all other objects are released, and `#shardIds` has the shards of those objects.
+   * The shards of the objects whose record has no `ifRevision`. When the import ends, it releases the suspended timers
+   * of these objects.
    */
   readonly #shardIds = new Set<ShardId>();
+  /**
+   * The objects whose record has `ifRevision`, and so is a conditional correction of an existing object. The import
+   * does not release their timers.
+   */
   readonly #corrected = new Fingerprints();
   /** True once an object without `ifRevision` has had a timer, an alarm or an expiry. */
   #hasTimers = false;
   readonly #window = new PageWindow();
-  /** The page that each shard is writing. These promises never reject. */
+  /** For each shard, the promise of the page write that is in flight. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
   #sent = 0;
   /** The errors of pages, in the order of sending. `unsure` counts the records that may have been written anyway. */
@@ -457,8 +461,8 @@ class Pass {
   }
 
   /**
-   * True if a pass that only checks must still send this record to a host. That is so if its type has an index, because
-   * an index function may throw for any state, or if the record may delete existing data.
+   * True if a pass that only checks must still send this record to a host. There are two such cases: the record's type
+   * has an index, whose index function may throw for any state; or the record may delete existing data.
    */
   async #needsHost({ shardId, record }: Entry): Promise<boolean> {
     const { indexes = [] } = await this.#statusOf(shardId);
@@ -481,8 +485,8 @@ class Pass {
   }
 
   /**
-   * Lets a host check the records without writing them. Only a host knows whether the application's module defines the
-   * type, the version and an alarm.
+   * Lets a host check the records without writing them. Only a host knows whether the application's module defines a
+   * record's object type, its version, and an alarm for that type.
    */
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const { operate, operateOnce = operate } = this.#parts;
@@ -499,7 +503,7 @@ class Pass {
 
   /**
    * Adds an object to its shard's next page. A page is sent before it would exceed the size limit, so only a page with
-   * a single large object is larger.
+   * a single large object can exceed that limit.
    *
    * Two kinds of objects are sent in a page of their own, because only then is their individual result known. An object
    * with `ifRevision` is reported as a conflict if it was skipped. For an object with more timers than fit into its
@@ -568,9 +572,9 @@ class Pass {
         entries.map((entry) => entry.record),
         result,
       );
-      // If the shard reports a result for each record, and not just a count, send the remaining pages of timers even
-      // for a skipped object, unless its record has `ifRevision`. An interrupted run of the import may have left the
-      // object with suspended timers and without some of these pages. The shard knows which pages are missing.
+      // An interrupted run of the import may have left an object with suspended timers, and without some pages of its
+      // timers. The shard knows which pages are missing. So send the remaining pages even for a skipped object, but
+      // only if its record has no `ifRevision` and the shard reports a result for each record, not just a count.
       const isHeld = typeof result !== "number" && !hasIfRevision(record);
       for (const [page, timers] of written > 0 || isHeld ? later.entries() : []) {
         const missingPages = isHeld ? later.length - page - 1 : undefined;
@@ -667,8 +671,8 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
       `wakeAt of ${what} is ${describeWithoutContent(wakeAt)}, expected a number of milliseconds since 1970`,
     );
   }
-  // For `ifRevision`, null is an error. A jq script that sets `ifRevision` from an export without revisions produces
-  // null. If that counted as missing, `replace` would overwrite the object unconditionally.
+  // For `ifRevision`, null is an error. A jq script produces null if it sets `ifRevision` from an export without
+  // revisions. If null counted as missing, `replace` would overwrite the object unconditionally.
   if (Object.hasOwn(given, "ifRevision")) checkRevision(ifRevision, what);
   const states = exact === state || Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   const { version: wakeVersion, seed: wakeSeed } = checkVersionAndSeed(

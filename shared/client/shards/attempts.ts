@@ -1,7 +1,7 @@
 /**
  * Retries one call of a ShardClient. An attempt is one try on one host, and a round is one pass over the hosts of the
- * shard. There is a pause after each round. A silent host is skipped. An attempt for a host that this client cannot
- * reach is forwarded by another host.
+ * shard. There is a pause after each round. A silent host is skipped. If this client cannot reach a host, another host
+ * forwards the attempt to it.
  *
  * Every call passes through here, and under overload most calls are rejected. So the code uses callbacks instead of
  * exceptions: creating or throwing an error costs more than a whole call.
@@ -42,8 +42,8 @@ export interface AttemptPolicy<T> {
    */
   call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
-   * Makes the call on the host at `address`, through `forwarder`. Omitted for calls that a host without a
-   * replica forwards by itself.
+   * Makes the call on the host at `address`, through `forwarder`. This method is omitted if a host that has no replica
+   * would forward the call by itself.
    */
   forward?(forwarder: HostClient, address: string, timeoutMs: number, parent: RepeatableCall): Promise<T>;
   /**
@@ -58,9 +58,9 @@ export interface AttemptPolicy<T> {
   /** Turns the error of the last attempt into the error of the whole call. */
   explain?(error: unknown): unknown;
   /**
-   * True if the final error depends on the answers to attempts that the client has abandoned: such an answer may show
-   * that the attempt had no effect. Hosts send these answers at the call's deadline, so the call then waits slightly
-   * past its deadline.
+   * True if the call's final error depends on late answers. A late answer is the answer to an attempt that the client
+   * has abandoned, and it may show that the attempt had no effect. Hosts send these answers at the call's deadline, so
+   * the call then waits slightly past its deadline.
    */
   awaitsLateAnswers?(): boolean;
   /** Returns false for a host that must be skipped in this pass over the hosts. */
@@ -69,15 +69,15 @@ export interface AttemptPolicy<T> {
   needsCheck?(address: string): boolean;
   /**
    * The application method that the call runs. The method runs only on the host that receives the call, and may block
-   * that host, so a retry on another host could block that one too. It is omitted for proposals: every replica applies
-   * them anyway, so repeating a proposal blocks no further host.
+   * that host, so a retry on another host could block that one too. This field is omitted for proposals: every replica
+   * applies them anyway, so repeating a proposal blocks no further host.
    */
   readonly method?: MethodName | undefined;
   /** Which replica is tried first. Default: the leader. */
   readonly from?: ReadFrom;
-  /** Share of the remaining time that one host gets while there are others to try. Default 1. */
+  /** The fraction of the call's remaining time that one host gets while there are other hosts to try. Default 1. */
   readonly share?: number;
-  /** How long each attempt may make no progress. */
+  /** The longest time that an attempt may wait without making progress. */
   readonly limitMs?: number;
   /** Time limit of the first attempt, if there are other hosts. */
   readonly firstMs?: number;
@@ -101,7 +101,10 @@ export interface ClientHostState {
   onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
   onUnreachable(address: string): void;
   onTimeout(shardId: ShardId, address: string): void;
-  /** Drops the cached addresses of the shard. It is called when no host served the shard, so they may be outdated. */
+  /**
+   * Drops the cached addresses of the shard. It is called when no host served the shard, because the addresses may then
+   * be outdated.
+   */
   forget(shardId: ShardId): void;
   readonly retries: RetryScheduler;
   readonly quickMethods: QuickMethods;
@@ -121,8 +124,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   readonly #from: ReadFrom;
   /** Receives the result of the whole call. */
   #caller: Settler<T> | undefined;
-  /** The hosts of the current round, and the index of the host that has the attempt in flight. */
+  /** The hosts of the current round. */
   #asked: readonly HostClient[] = EMPTY_LIST;
+  /** The index in `#asked` of the host that has the attempt in flight. */
   #position = 0;
   #isForwarded = false;
   /** The time limit of the last attempt. */
@@ -134,22 +138,25 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #busyRounds = 0;
   #timeoutMs = 0;
   /**
-   * True if an attempt kept waiting on a silent host instead of moving on to the next host, because the application
-   * code of this very call may have blocked that host. A late answer sets it too (`onLateAnswer`).
+   * True if an attempt kept waiting on a silent host instead of moving on to the next host. An attempt waits like this
+   * because the call's own application code may have blocked that host. A late answer also sets this flag
+   * (`onLateAnswer`).
    */
   #wasHeld = false;
   /** True if a host became unresponsive during an earlier attempt, so this call may have blocked it (hosts/fate.ts). */
   #isSuspect = false;
-  /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access or is too old. */
+  /** True if a host was busy in the current round. */
   #isBusy = false;
+  /** True if every host so far in the current round has denied access or is too old. */
   #isDenied = false;
-  /** Hosts that were not reached in this round. */
+  /** The number of hosts that were not reached in this round. */
   #unreached = 0;
-  /**
-   * `#tooNew`: a host's error that the object's version is newer than the host's code. `#mayBeServed`: another host in
-   * this round was reached and has returned a retryable error, so it may serve the call later.
-   */
+  /** A host's error from this round, which says that the object's version is newer than that host's code. */
   #tooNew: OpError | undefined;
+  /**
+   * True if a host in this round was reached and has returned a retryable error other than `#tooNew`. That host may
+   * serve the call later.
+   */
   #mayBeServed = false;
   /**
    * An overload error that makes the current round the call's last. It is set if this client's queue for a host rejects
@@ -248,7 +255,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     this.#takeCaller()?.reject(this.#attempt.explain?.(error) ?? error);
   }
 
-  /** Returns the caller's callbacks and clears them. Unlike those of a promise, they must not be called twice. */
+  /** Returns the caller's callbacks and clears them. Unlike a promise's callbacks, they must not be called twice. */
   #takeCaller(): Settler<T> | undefined {
     const caller = this.#caller;
     this.#caller = undefined;
@@ -353,7 +360,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     const leftMs = this.#leftMs();
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
-    // The target of a forwarded attempt rejects the attempt if its backlog is too long for the attempt's time limit. So
+    // The target host rejects a forwarded attempt if the host's backlog is too long for the attempt's time limit. So
     // after an overload error, give the attempt all the time that the call has left.
     const givenMs = this.#wasOverloaded ? Math.ceil(leftMs) : this.#givenMs(hosts, i, leftMs);
     this.#attemptMs = givenMs;
@@ -398,8 +405,8 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     if (!isOpError(error)) return false;
     if (!this.#attempt.again(error)) return false;
     if (error instanceof BacklogError && !error.isStalled) {
-      // A retry would join the same queue with less time, and multiply the overload. Only a read that other replicas
-      // can serve continues. The attempt policy of such a read sets `share`. Object calls do not set it.
+      // A retry would join the same queue with less time, and multiply the overload. Retry only a read that other
+      // replicas can serve. The attempt policy of such a read sets `share`. Object calls do not set it.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
     } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
@@ -412,8 +419,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   #onOverloaded(error: OpError): void {
-    // Keep retrying in two cases. With `#isSuspect`, an abandoned attempt may still be answered. And if this is the
-    // first overload error and the attempt was forwarded, that attempt did not have the call's whole timeout.
+    // Keep retrying if `#isSuspect` is set, because an abandoned attempt may still be answered. Also keep retrying if
+    // the first overload error comes from a forwarded attempt, because that attempt did not have the call's whole
+    // timeout.
     const mayStillSucceed = this.#isSuspect || (this.#isForwarded && !this.#wasOverloaded);
     this.#wasOverloaded = true;
     if (!mayStillSucceed && this.#isShardOverloaded) this.#overload = error;
@@ -438,9 +446,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   /**
-   * Returns true if no further attempt may start, and fails the call if it was aborted, the client was closed or has
-   * moved to another deployment, or the time is up. No attempt is in flight here, so an abort has the outcome
-   * `rejected`.
+   * Returns true if no further attempt may start. Fails the call in these cases: the call was aborted, its time is up,
+   * the client was closed, or the client has moved to another deployment. No attempt is in flight here, so an abort has
+   * the outcome `rejected`.
    */
   #endIfOver(leftMs: number): boolean {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
@@ -479,7 +487,7 @@ export function deploymentChangedError(): OpError {
   return new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what, { outcome: "unknown" });
 }
 
-/** True if nothing answered at the address, or a host of another deployment did. */
+/** True if the error says that nothing answered at the address, or that a host of another deployment answered. */
 function isUnreached(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH");
 }

@@ -30,7 +30,7 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   #call: ObjectCall;
   /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
   #silent: SilentHosts | undefined;
-  /** The rejection of a host that lacks the type or method, because a rolling deployment has not reached it. */
+  /** The error from a host that lacks the type or method because a rolling deployment has not reached that host. */
   #deploying: unknown;
 
   constructor(shards: ObjectShards, call: ObjectCall, signal: AbortSignal | undefined) {
@@ -94,8 +94,8 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   }
 
   again(error: OpError): boolean {
-    // Retry after an unknown outcome, unless the call was canceled: that happens only if its caller or this client
-    // gives up.
+    // Retry after an unknown outcome, unless the call was canceled. A call is canceled only if its caller or this
+    // client gives up.
     if (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") return true;
     return canRetryOnAnotherHost(error);
   }

@@ -7,13 +7,14 @@ export interface ShardReadOptions extends ClientCallOptions {
   /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
   readonly stale?: boolean;
   /**
-   * Allows an answer that is stale by at most this many milliseconds. A replica then has to confirm with a quorum only
-   * once in this time that it is up to date. Default 0.
+   * Allows an answer that is stale by at most this many milliseconds. A replica must confirm with a quorum that it is
+   * up to date, but with this option it does so only once in this interval. Default 0.
    */
   readonly maxAgeMs?: number;
   /**
    * Which replica to ask first. `nearest` uses measured round trip times. Default: `nearest` for reads with `stale` or
-   * `maxAgeMs`. For other reads, `random` with a registry, which spreads the load, and `leader` with a `Route`.
+   * `maxAgeMs`. For other reads, the default is `random`, to spread the load, if the client uses a registry. It is
+   * `leader` if the client uses a `Route`.
    */
   readonly from?: ReadFrom;
 }

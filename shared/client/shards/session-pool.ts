@@ -16,14 +16,14 @@ import { GRACE_MS } from "../hosts/timing.js";
 import { isSessionGone, mayRetryInSession, nextSeries, proposeInSeries, type SessionCalls } from "./shard-session.js";
 
 /**
- * The maximum number of sessions of one client on one shard. With it, 128 clients fit into the 4,096 sessions of a
- * shard.
+ * The maximum number of sessions of one client on one shard. With this limit, 128 clients fit into the 4,096 sessions
+ * of a shard.
  */
 export const POOL_SESSIONS_MAX = 32;
 
 const REJECTED = { outcome: "rejected" } as const;
 
-/** An entry of the session pool. The proposal that has taken it is the only user of its session. */
+/** An entry of the session pool. Only the proposal that has taken the entry uses the entry's session. */
 interface Seat {
   /**
    * The session, with the series id (the sequence number within the session) for the next proposal. Undefined until a
@@ -84,7 +84,7 @@ export class SessionPool {
     }
   }
 
-  /** Rejects all proposals that are not sent yet with `error`. Returns the sessions that are still open on the shard. */
+  /** Rejects all unsent proposals with `error`. Returns the sessions that are still open on the shard. */
   close(error: OpError): SessionState[] {
     this.#closedBy = copyError(error, REJECTED);
     for (const waiter of this.#waiters) waiter.reject(this.#closedBy);
