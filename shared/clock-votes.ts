@@ -1,8 +1,8 @@
 /**
- * Derives one agreed time from the clocks of several hosts. The masters use it, and so do the voters of a shard. Each
- * machine has one vote, and the agreed time is the median of the votes. A machine with several hosts votes with the
- * median of their clocks. With an even number of clocks, the earlier of the two middle clocks counts. So the result is
- * a time that a majority of the machines have reached, and a minority cannot move it forward.
+ * Derives one agreed time from the clocks of several hosts. Both the masters and the voters of a shard use this module.
+ * Each machine has one vote, and the agreed time is the median of the votes. A machine with several hosts votes with
+ * the median of their clocks. With an even number of clocks, the earlier of the two middle clocks counts. So the result
+ * is a time that a majority of the machines have reached, and a minority cannot move it forward.
  */
 
 /** The clock of one host, as an input to the agreed time. */
@@ -17,8 +17,8 @@ export interface ClockVote {
 }
 
 /**
- * The range in which the median of the machines' clocks must lie. Some machines may not have reported, and the range
- * holds whatever their clocks show.
+ * The range in which the median of the machines' clocks must lie. Some machines may not have reported. The median is in
+ * this range no matter what their clocks show.
  */
 export interface ClockRange {
   readonly machines: number;

@@ -3,7 +3,7 @@
  * integer that does not fit; invalid input never fails an assertion. Callers turn that error into a typed answer.
  */
 
-/** Bytes from a peer or a disk do not have the expected format. */
+/** Thrown when bytes from a peer or a disk do not have the expected format. */
 export class MalformedError extends Error {
   override readonly name = "MalformedError";
 }
@@ -13,8 +13,8 @@ const utf8Decoder = new TextDecoder("utf-8", { fatal: true });
 const TWO_32 = 4294967296;
 
 /**
- * Returns a copy of the same class, so a Buffer stays a Buffer. `bytes.slice()` would not do, because for a Buffer it
- * only returns a view.
+ * Returns a copy that has the same class as `bytes`, so a Buffer stays a Buffer. `bytes.slice()` would not do, because
+ * for a Buffer it only returns a view.
  */
 export function copyBytes(bytes: Uint8Array): Uint8Array {
   return Uint8Array.prototype.slice.call(bytes);
@@ -33,13 +33,13 @@ export function getU64(view: DataView, at: number): number {
 
 function joinU64(low: number, high: number, at: number): number {
   if (high > 0x1fffff) throw new MalformedError(`integer at ${at} is above 2^53 - 1`);
-  // Skip the arithmetic if `high` is 0, because V8 would allocate its result on the heap, however small it is.
+  // Skip the arithmetic if `high` is 0, because V8 would allocate even a small result on the heap.
   return high === 0 ? low : high * TWO_32 + low;
 }
 
 /**
- * Reads a little-endian u32. This and the next three functions work directly on the bytes, because creating a DataView
- * costs more than reading a whole header.
+ * Reads a little-endian u32. `u32At`, `u64At`, `putU32` and `putU64` work directly on the bytes, because creating a
+ * DataView costs more than reading a whole header.
  */
 export function u32At(bytes: Uint8Array, at: number): number {
   const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16);

@@ -1,11 +1,11 @@
 /**
  * CRC-32 (IEEE 802.3, reflected, like zlib). The table-based version in this file is for short inputs, and for code
  * that may not import packages or Node modules. For long inputs, real-env.ts injects a faster, native version. Both
- * accept a seed, so checksums can be chained.
+ * versions accept a seed, so checksums can be chained.
  */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
-/** Up to this length the table is faster than a call of native code. */
+/** For inputs of up to this many bytes, the table-based `crc32` is faster than a call to native code. */
 export const SHORT_CRC_BYTES = 64;
 
 const table: Uint32Array = makeTable();

@@ -76,8 +76,9 @@ function countProperties(value: unknown): number {
 }
 
 /**
- * Escapes characters that are unsafe to display, but that `JSON.stringify` leaves unescaped: those that control a
- * terminal, end a line for some readers, or reverse the writing direction. The JSON keeps its meaning.
+ * `JSON.stringify` leaves some characters unescaped that are unsafe to display. This function escapes them. They are
+ * the characters that control a terminal, end a line for some readers, or reverse the writing direction. The JSON keeps
+ * its meaning.
  */
 export function escapeJson(json: string): string {
   return json.replace(
@@ -207,9 +208,9 @@ class JsonReader {
 }
 
 /**
- * True if the double `value` represents the literal `written` without loss. An integer must print with the same digits
- * again, because it may be an id. Other numbers may also spell out more digits of the double, as C's %.17g does:
- * 0.10000000000000001 is accepted for 0.1.
+ * True if the double `value` represents the literal `written` without loss. For an integer literal, `value` must print
+ * with the same digits, because the integer may be an id. Any other literal may also spell out more digits of the
+ * double, as C's %.17g format does: 0.10000000000000001 is accepted for 0.1.
  */
 function isLossless(written: string, value: number): boolean {
   if (written.length <= EXACT_DIGITS && !/[eE]/.test(written)) return true;

@@ -1,9 +1,10 @@
 /**
- * Message phrases that other versions parse. This is also the only code that parses Drumline's own messages.
+ * Defines the phrases in error messages that other versions of Drumline parse. This file is also the only code that
+ * parses Drumline's own messages.
  *
- * Clients before 0.4 do not know the field `OpError.reason`, and distinguish errors with the same code by their text,
- * so hosts keep writing these phrases. Answers of commands, errors of tasks, faults of replicas and operations of
- * masters are stored or reported only as text, so they are parsed here.
+ * Clients before 0.4 do not know the field `OpError.reason`. If two errors have the same code, these clients tell them
+ * apart by their text, so hosts keep writing these phrases. Command answers, task errors, replica faults and the
+ * masters' operations are stored or reported only as text, so they are parsed here.
  *
  * Invariant: neither a phrase in this file nor its position in a message ever changes.
  * test/compat/error-phrases.long.test.ts tests them against the released builds. Other code reads `OpError.reason`, and
@@ -33,30 +34,27 @@ export const STABLE_ERROR_PHRASES = {
   argumentCount: (method: string, count: number) => `${method} has ${count} arguments, expected`,
   argument: (method: string, position: number) => `${method}, argument ${position}`,
   /**
-   * The next two phrases come after the `argument` phrase and ": ". A message with either phrase is hidden from browser
-   * clients, because the fault is in the server's schema.
+   * `schemaThrew` and `schemaIsAsynchronous` come after the `argument` phrase and ": ". A message with either phrase is
+   * hidden from browser clients, because the fault is in the server's schema.
    */
   schemaThrew: "its schema threw",
   schemaIsAsynchronous: "its schema is asynchronous",
-  /** The prefix of the reason that the masters store with an operation that restores a shard. */
+  /** The prefix of the reason of a shard restore operation. The masters store that reason with the operation. */
   restoreFrom: (source: string) => `restore from ${source} : `,
   /**
-   * The prefix of the failure text that is stored for a restore operation that has given up its new replica. That
-   * restored replica may still exist.
+   * The prefix of the stored failure text when a restore operation has given up its new replica. That restored replica
+   * may still exist.
    */
   copyGivenUp: "the copy is given up: ",
-  /** The prefix of the fault that a host reports for a replica whose state machine has failed. */
+  /** When a replica's state machine has failed, its host reports a fault with this prefix. */
   fenced: "fenced: ",
-  /**
-   * The suffix of the error that is stored for a task that was stopped. `code` is the hash of the source code of the
-   * task's object type.
-   */
+  /** The suffix of a stopped task's stored error. `code` is the hash of the source code of the task's object type. */
   stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
 
 /**
- * Matches an error about a method's arguments. It begins with a type, a dot, and the method's name, which may have
- * spaces.
+ * Matches an error about a method's arguments. Such an error begins with the object type, a dot, and the method's name.
+ * The name may contain spaces.
  */
 const ABOUT_ARGUMENTS =
   /^[A-Za-z][\w.-]{0,63}\..{0,64}?(?: has \d+ arguments, expected|, argument \d+(: its schema (?:threw|is asynchronous))?)/su;
@@ -75,7 +73,10 @@ export function isRestoreReason(reason: string): boolean {
   return /^restore from /.test(reason);
 }
 
-/** Returns the export that a restore operation reads from, as its stored reason names it, or "". */
+/**
+ * Parses the stored reason of a restore operation, and returns the export that the operation reads from. Returns "" if
+ * the reason names no export.
+ */
 export function restoreSourceOf(reason: string): string {
   return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
 }
@@ -91,16 +92,16 @@ export function isFencedFault(fault: string): boolean {
 }
 
 /**
- * True if `error` is the stored error of a task that was stopped while the source code of its object type had the hash
- * `code`.
+ * True if a task's stored `error` says that the task was stopped, and that the source code of the task's object type
+ * had the hash `code` at that time.
  */
 export function wasStoppedWithCodeHash(error: string, code: number): boolean {
   return error.endsWith(STABLE_ERROR_PHRASES.stoppedWith(code));
 }
 
 /**
- * True for a `Refusal` that was created by version 0.2 of this package, loaded in the same process. That version sets
- * no marker symbol, and a bundler may have renamed the class, so only the message identifies it.
+ * True for a `Refusal` from version 0.2 of this package, when that version is loaded in the same process. That version
+ * sets no marker symbol, and a bundler may have renamed the class, so only the message identifies it.
  */
 export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
   return message === `refused: ${code}`;

@@ -14,7 +14,7 @@ export function slotOf(key: string): number {
   return (crc32OfAscii(key) ?? crc32(utf8.encode(key))) % SLOTS;
 }
 
-/** Like `slotOf`, for the key whose UTF-8 bytes lie from `start` up to `end`. */
+/** Like `slotOf`, but the key is given as UTF-8: it is the part of `bytes` from `start` up to `end`. */
 export function slotOfRange(bytes: Uint8Array, start: number, end: number): number {
   return crc32OfRange(bytes, start, end) % SLOTS;
 }

@@ -38,8 +38,9 @@ const FILES: ReadonlySet<string> = new Set([
 const EMPTY: ReadonlySet<string> = new Set(["", "~", "null", "Null", "NULL"]);
 
 /**
- * Parses the file, and returns its top-level keys with their values and line numbers. Throws DL_ERR_INVALID_CONFIG,
- * which names the line. The caller passes in the YAML parser, so that the parser is loaded only if there is a file.
+ * Parses the file, and returns its top-level keys with their values and line numbers. Throws DL_ERR_INVALID_CONFIG with
+ * the number of the invalid line. The caller passes in the YAML parser, so that the parser is loaded only if there is a
+ * file.
  */
 export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<string, FileEntry> {
   const lineCounter = new yaml.LineCounter();
@@ -77,7 +78,10 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
 
 const QUOTE = 'a value that begins with one of @ ` % * & ! must be in quotes: "…"';
 
-/** Replacements for the YAML parser's error messages. Those may quote the file, which contains passwords. */
+/**
+ * Replacements for the YAML parser's error messages. The parser's own messages may quote the file, which contains
+ * passwords.
+ */
 const REASONS: Readonly<Partial<Record<Yaml.ErrorCode, string>>> = {
   BAD_SCALAR_START: QUOTE,
   TAG_RESOLVE_FAILED: QUOTE,

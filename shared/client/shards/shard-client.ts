@@ -1,11 +1,12 @@
 /**
- * ShardClient: finds a host that serves a shard, with a ShardRegistry or a function of the caller. Writes go to the
- * leader, reads to any replica.
+ * ShardClient: uses a ShardRegistry, or a function that the caller supplies, to find a host that serves a shard. Writes
+ * go to the leader, reads to any replica.
  *
- * Invariant: a write is retried only if it was certainly not proposed (outcome `rejected`), and another host may accept
- * it. After an unknown outcome the caller decides. Within a session (`withSession`, `keyspace`) writes are retried
- * after unknown outcomes, too, because the shard recognizes a retry by its series id (its number in the session), and
- * applies it only once. Reads are retried after every failure, unless another host would fail in the same way.
+ * Invariant: a write is retried only if it was certainly not proposed (outcome `rejected`) and if another host may
+ * accept it. After an unknown outcome, the caller decides whether to retry. Within a session (`withSession`,
+ * `keyspace`) writes are retried after unknown outcomes, too, because the shard recognizes a retry by its series id
+ * (its number in the session), and applies it only once. Reads are retried after every failure, unless another host
+ * would fail in the same way.
  */
 
 import { Metadata } from "@grpc/grpc-js";
@@ -45,8 +46,8 @@ import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-sess
 import { type OpenWatch, watchShard } from "./shard-watch.js";
 
 /**
- * A function that returns the gRPC addresses of the hosts with a replica of the shard, the leader's host first. Called
- * again when an answer shows that the addresses are outdated.
+ * A function that returns the gRPC addresses of the hosts with a replica of the shard, the leader's host first. The
+ * client calls the function again when an answer shows that the addresses are outdated.
  */
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
@@ -75,9 +76,12 @@ export class ShardClient {
   readonly #route: Route | ShardRegistry;
   readonly #access: Access;
   readonly #clients = new Map<string, HostClient>();
-  /** Last result of `Route` for each shard, with the host that answered moved to the front. */
+  /** The last result of `Route` for each shard. The host that has answered is moved to the front of the list. */
   readonly #addresses = new Map<ShardId, readonly string[]>();
-  /** Sent with every call. It has the deployment id, so that hosts of other deployments refuse the call. */
+  /**
+   * The gRPC metadata that is sent with every call. It contains the deployment id, so that hosts of other deployments
+   * refuse the call.
+   */
   readonly #metadata = new Metadata();
   readonly #unfollow: (() => void) | undefined;
   #ranking: HostRanking;
@@ -125,17 +129,17 @@ export class ShardClient {
   }
 
   /**
-   * Like `propose`, but resolves to the log index as soon as the command is committed: it then cannot be lost, and is
-   * applied soon. This does not wait for the state machine, and does not return its result.
+   * Like `propose`, but resolves to the log index as soon as the command is committed: the command then cannot be lost,
+   * and is applied soon. `commit` does not wait for the state machine, and does not return the command's result.
    */
   commit(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
     return this.#write(shardId, given, options, (host, command, limit) => host.commit(shardId, command, limit));
   }
 
   /**
-   * Queries the state machine; linearizable unless `stale` is true. Retries until `timeoutMs`. A replica that does not
-   * answer gets up to half of the remaining time before the next one is tried. Undefined if the app's lookup returned
-   * nothing.
+   * Queries the state machine. The read is linearizable unless `stale` is true. Retries until `timeoutMs`. If a replica
+   * does not answer, the client waits for up to half of the remaining time before it tries the next replica. Resolves
+   * to undefined if the app's `lookup` returned nothing.
    */
   read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
     try {
@@ -231,8 +235,9 @@ export class ShardClient {
   }
 
   /**
-   * Returns a keyspace of a custom state machine, whose calls find their shard by a key. The client needs a registry.
-   * Waits up to `timeoutMs` for a keyspace that was just created, and then rejects with DL_ERR_KEYSPACE_NOT_FOUND.
+   * Returns a keyspace that runs a custom state machine. Each call to the keyspace finds its shard by a key. The client
+   * needs a registry. Waits up to `timeoutMs` for a keyspace that was just created. If the keyspace has not appeared by
+   * then, rejects with DL_ERR_KEYSPACE_NOT_FOUND.
    */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ShardKeyspace> {
     const registry = this.#route;
@@ -257,8 +262,8 @@ export class ShardClient {
   }
 
   /**
-   * Connects to the configured addresses (`seeds`) while the registry starts, which saves the first call three round
-   * trips. Closes this client if the start fails. @internal
+   * Connects to the configured addresses (`seeds`) while the registry starts. Connecting early saves three round trips
+   * in the first call. Closes this client if the registry fails to start. @internal
    */
   async connectDuring(starting: Promise<ShardRegistry>, seeds: readonly string[]): Promise<void> {
     const early = seeds.map((address) => this.host(address));
@@ -379,8 +384,8 @@ export class ShardClient {
   }
 
   /**
-   * A network fault that cut off one host may affect others, so ping them all now. Discovering them one by one would
-   * use up a call's timeout.
+   * Pings all hosts now, because a network fault that cut off one host may affect other hosts too. Discovering the
+   * unreachable hosts one by one would use up a call's timeout.
    */
   #checkHosts(): void {
     for (const { connection } of this.#clients.values()) void connection.liveness.check();
@@ -389,7 +394,8 @@ export class ShardClient {
 
   /**
    * Returns the hosts that can forward a call: the `hosts` that seem reachable, and the host from which the registry
-   * streams its updates. That last host is included because, if this client can reach any host, it can reach that one.
+   * streams its updates. The registry's host is included because this client can reach it if it can reach any host at
+   * all.
    */
   #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
     const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
@@ -425,9 +431,9 @@ export class ShardClient {
   /**
    * Returns a promise that rejects if the write would be rejected for overload, and otherwise undefined.
    *
-   * It runs before a `RetryingCall` is allocated, because under overload most writes are rejected. The `RetryingCall`
-   * objects of waiting calls live long, so V8 starts to allocate all such objects in the old generation. Those of
-   * rejected calls would then stay there until a full garbage collection.
+   * This check runs before a `RetryingCall` is allocated, because under overload most writes are rejected. The
+   * `RetryingCall` objects of waiting calls live long, so V8 starts to allocate all such objects in the old generation.
+   * Those of rejected calls would then stay there until a full garbage collection.
    */
   #rejectionOf(shardId: ShardId, options?: ClientCallOptions): Promise<never> | undefined {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -532,8 +538,8 @@ function attemptOptions(
 }
 
 /**
- * Tells a registry from a `Route` function. It avoids `instanceof`, so that it also accepts a registry from another
- * copy of this package.
+ * Distinguishes a registry from a `Route` function. It avoids `instanceof`, so that it also accepts a registry from
+ * another copy of this package.
  */
 function isRegistry(route: Route | ShardRegistry): route is ShardRegistry {
   return typeof route === "object" && route !== null && "addressesOf" in route;

@@ -1,6 +1,6 @@
 /**
- * The keyspaces of a ShardClient: sends each call to the shard that has its key, and keeps the session pools of those
- * shards. Each key hashes to a slot, and each shard has a range of slots.
+ * Implements the keyspaces of a ShardClient. This module sends each call to the shard that has the call's key, and
+ * keeps the session pools of those shards. Each key hashes to a slot, and each shard has a range of slots.
  *
  * Invariant: the shard of a key is looked up for every call, because a restore gives the slots to new shards while the
  * old ones may still answer.
@@ -123,7 +123,7 @@ export class Keyspaces {
     return pool;
   }
 
-  /** Rejects the proposals that wait for a session with `error`. Returns the sessions that are still open. */
+  /** Rejects with `error` all proposals that are waiting for a session. Returns the sessions that are still open. */
   closePools(error: OpError): SessionState[] {
     const sessions = [...this.#pools.values()].flatMap((pool) => pool.close(error));
     this.#pools.clear();
@@ -235,8 +235,8 @@ class RoutedKeyspace implements ShardKeyspace {
   }
 
   /**
-   * Calls `call` with the shard of the key, and first waits for the registry if that shard is unknown. It is unknown
-   * only for a moment after the client has switched to another deployment.
+   * Calls `call` with the shard of the key, and first waits for the registry if that shard is unknown. The shard is
+   * unknown only for a moment after the client has switched to another deployment.
    */
   #route<T>(
     key: string,

@@ -1,10 +1,10 @@
 /**
- * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. It streams them
- * from one NodeHost at a time (gRPC WatchRegistry), which is called the followed host. It needs no connection to
- * masters or NATS. If no host is reachable, it keeps the last known state. It is eventually consistent: it lags behind
- * as far as the hosts lag behind their masters.
+ * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. The registry
+ * streams this data with the gRPC method WatchRegistry from one NodeHost at a time, called the followed host. The
+ * registry needs no connection to masters or NATS. If no host is reachable, it keeps the last known state. The copy is
+ * eventually consistent: it lags behind as far as the hosts lag behind their masters.
  *
- * Invariant: all its data belongs to one deployment, which HostFinder chooses.
+ * Invariant: all data in the registry belongs to one deployment, which HostFinder chooses.
  */
 
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
@@ -26,16 +26,14 @@ import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_MS } from "../hosts/timin
 
 /** Selects shards. A shard must match all given fields. */
 export interface ShardFilter {
-  /** As given to `drumline shard create --name`. */
+  /** The shard's name, as given to `drumline shard create --name`. */
   readonly name?: string;
   readonly app?: string;
 }
 
 /** An item of `ShardRegistry.watch`. */
 export type WatchedChange = RegistryChange & {
-  /**
-   * Number of intermediate states that the reader has not seen, because newer ones replaced them before it read them.
-   */
+  /** The number of intermediate states that the reader has missed. Newer states replaced them before they were read. */
   readonly skipped: number;
 };
 
@@ -51,11 +49,11 @@ export class ShardRegistry {
   readonly #listeners = new Set<DeploymentListener>();
   #followed: Connection | undefined;
   /**
-   * The connection to the first host that has answered in the current search for a host. It is reused to stream the
+   * The connection to the host that answered first in the current search. This connection is reused to stream the
    * registry from that host.
    */
   #answered: Connection | undefined;
-  /** Aborting it shortens the pause before the next search for a host (see `hurry`). */
+  /** Aborting this controller shortens the pause before the next search for a host (see `hurry`). */
   #endPause: AbortController | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
@@ -89,10 +87,10 @@ export class ShardRegistry {
 
   /**
    * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. The registry streams its data from
-   * one of these hosts, and switches to any other host of the deployment when they are unreachable. Resolves when it
-   * has everything that the host knows. If no host answers in time, rejects with the last error, such as
-   * DL_ERR_UNREACHABLE. If the addresses belong to several deployments, it uses the deployment that most of them belong
-   * to, or rejects with DL_ERR_DEPLOYMENT_MISMATCH.
+   * one of these hosts, and switches to any other host of the deployment when they are unreachable. Resolves when the
+   * registry has received everything that its host knows. If no host answers in time, rejects with the last error, such
+   * as DL_ERR_UNREACHABLE. If the addresses belong to several deployments, the registry uses the deployment that most
+   * of the addresses belong to, or rejects with DL_ERR_DEPLOYMENT_MISMATCH.
    */
   static async open(
     addresses: readonly string[],
@@ -123,7 +121,10 @@ export class ShardRegistry {
     return this;
   }
 
-  /** Revision of the masters' registry. Grows with their decisions, but not with leader changes. */
+  /**
+   * The revision of the masters' registry. It increases when the masters make a decision, but not when a leader
+   * changes.
+   */
   get revision(): number {
     return this.#table.revision;
   }
@@ -147,7 +148,10 @@ export class ShardRegistry {
     return [...this.#table.shards.values()].filter(fits).sort((a, b) => a.shardId - b.shardId);
   }
 
-  /** API addresses of the hosts with a replica that stores data, the leader's first. Empty if the shard is unknown. */
+  /**
+   * Returns the API addresses of the hosts whose replica of the shard stores data. The leader's address comes first.
+   * The list is empty if the shard is unknown.
+   */
   addressesOf(shardId: ShardId): string[] {
     return this.#table.hostsOf(shardId).map(({ apiAddress }) => apiAddress);
   }
@@ -155,15 +159,16 @@ export class ShardRegistry {
   /**
    * Yields the whole state first, then the changes, in parts of at most 1,000 shards. `isCurrent` is true if no more
    * changes are waiting. A slow reader only gets the newest state of each host and shard; `skipped` counts the older
-   * ones. The iteration ends when `close` is called. To stop earlier, leave the loop with `break`.
+   * states that the reader has missed. The iteration ends when `close` is called. To stop earlier, leave the loop with
+   * `break`.
    */
   watch(): AsyncIterable<WatchedChange> {
     return this.#table.watch();
   }
 
   /**
-   * Resolves when a shard matches, for example one that was just created. Rejects with DL_ERR_SHARD_NOT_FOUND after
-   * `timeoutMs`.
+   * Waits until a shard matches the filter, and resolves to that shard. Use it, for example, for a shard that was just
+   * created. Rejects with DL_ERR_SHARD_NOT_FOUND after `timeoutMs`.
    */
   async waitFor(filter: ShardFilter, options?: ClientCallOptions): Promise<RegistryShard> {
     this.#check.names(options);
@@ -261,7 +266,8 @@ export class ShardRegistry {
         for await (const address of this.#finder.candidates()) {
           if (signal.aborted) return;
           if (!(await this.#followOne(address, onCurrent))) continue;
-          // Start a new search, because the other hosts' answers from before this stream are outdated.
+          // Start a new search, because the other hosts answered before this stream began, so their answers are
+          // outdated.
           rounds = 0;
           break;
         }
@@ -271,9 +277,9 @@ export class ShardRegistry {
       this.#takeAnswered()?.close();
       this.#endPause = new AbortController();
       if (signal.aborted) return;
-      // Wait before the next search, until two parallel pauses have both ended. The first is the same as between the
-      // retries of a call. The second can grow longer, and failing calls can end it early (`hurry`), because they may
-      // need a newer registry.
+      // Wait before the next search, until two parallel pauses have both ended. One pause is the same as between the
+      // retries of a call. The other pause can grow longer, but a failing call can end it early (`hurry`), because that
+      // call may need a newer registry.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
         pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),
@@ -298,8 +304,8 @@ export class ShardRegistry {
     try {
       if (this.#answered?.address !== address) this.#takeAnswered()?.close();
       connection = this.#takeAnswered() ?? new Connection(address, this.access);
-      // Leave a silent host only if it has answered at least once. Until then, the separate timeout for connecting
-      // applies.
+      // Disconnect from a silent host only if it has answered at least once. Before its first answer, the separate
+      // timeout for connecting applies.
       release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
       for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {

@@ -1,7 +1,7 @@
 /**
  * A session of a ShardClient. Each proposal has a series id, a sequence number by which the shard recognizes a retry.
- * The session retries each proposal, through any host and with the same series id, until it is answered, so that the
- * proposal applies once. Proposals run one after the other.
+ * The session retries each proposal through any host until the proposal is answered. Every retry has the same series
+ * id, so the proposal is applied once. Proposals run one after the other.
  *
  * Invariant (P38 in docs/internals/pitfalls.md): a retry uses the series id of the first attempt. After one attempt
  * with an unknown outcome, only an answer makes the outcome of the proposal known. The outcome stays unknown even if a
@@ -27,7 +27,7 @@ export interface SessionCalls {
   close(session: SessionState, limit: Limit, again: Again): Promise<void>;
 }
 
-/** A command together with the session state, including the series id, in which it is proposed and retried. */
+/** A command, and the session state with which it is proposed and retried. That state includes the series id. */
 export interface SessionProposal {
   readonly session: SessionState;
   readonly command: Uint8Array;
@@ -61,7 +61,7 @@ export class ShardSession {
 
   /**
    * Proposes a command and resolves to its result when it is applied. `timeoutMs` counts from the end of the previous
-   * proposals. After a timeout it rejects with the outcome `unknown`. You can then call `retry` to continue this
+   * proposals. After a timeout, the call rejects with the outcome `unknown`. You can then call `retry` to continue this
    * proposal, or call `propose` to give it up. A proposal that is given up is applied at most once, and never after the
    * next proposal.
    */
@@ -70,7 +70,9 @@ export class ShardSession {
     return await this.#enqueue(() => this.#proposeNext(command, options));
   }
 
-  /** Continues the proposal with the unknown outcome. Rejects with DL_ERR_INVALID_SESSION if there is none. */
+  /**
+   * Continues the proposal whose outcome is unknown. Rejects with DL_ERR_INVALID_SESSION if there is no such proposal.
+   */
   retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
     return this.#enqueue(() => {
       const pending = this.#pending;
@@ -147,9 +149,9 @@ export class ShardSession {
 }
 
 /**
- * Sends a proposal, and retries it with the same series id. The outcome of the error covers all attempts, so it is
- * `rejected` only if none of them can have been applied. `wasUncertain` is true if an attempt of an earlier call may
- * have been applied.
+ * Sends a proposal, and retries it with the same series id. If the proposal fails, the error's outcome covers all
+ * attempts. So the outcome is `rejected` only if no attempt can have been applied. `wasUncertain` is true if an attempt
+ * of an earlier call may have been applied.
  */
 export function proposeInSeries(
   calls: SessionCalls,

@@ -33,9 +33,9 @@ export interface WatchCalls {
 }
 
 /**
- * After its host fell silent, a watch keeps trying to reopen for this long before it fails, whatever its timeout,
- * because the outage may be in the client's own network. The value is the time for which gRPC's keepalive would have
- * kept the connection open, if the watch had stayed on it.
+ * How long a watch keeps trying to reopen after its host fell silent, before the watch fails. This time applies
+ * regardless of the watch's timeout, because the outage may be in the client's own network. The value is the time for
+ * which gRPC's keepalive would have kept the connection open, if the watch had stayed on it.
  */
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 

@@ -1,10 +1,10 @@
 /**
  * Tracks the hosts that stopped responding during one call to an object. A command that hangs or crashes its host would
- * do the same to the next host. So once `HOSTS_MAX` hosts have fallen silent, the call goes to no further host. It is
- * still retried on the silent hosts, because they may come back, as after a power cut. A slow host does not count as
- * silent. A host is slow if it answers the call late or with a timeout error, or if it responds to other requests while
- * the call is pending. A forwarded attempt counts for its target host, because the forwarding host runs no application
- * code.
+ * do the same to the next host. So once `HOSTS_MAX` hosts have fallen silent, the call goes to no further host. The
+ * call is still retried on the silent hosts, because they may come back, for example after a power cut. A slow host
+ * does not count as silent. A host is slow if it answers the call late or with a timeout error, or if it responds to
+ * other requests while the call is pending. A forwarded attempt counts for its target host, because the forwarding host
+ * runs no application code.
  */
 import { isOpError, OpError } from "../../errors.js";
 import { errorWithOutcome } from "../../wire/index.js";
@@ -22,8 +22,9 @@ export class SilentHosts {
    */
   readonly #ended = new Set<string>();
   /**
-   * True if an attempt may have been applied. Attempts that the client abandoned because their host was silent are
-   * tracked separately in `#abandoned`. Their hosts can still answer late that the attempt had no effect.
+   * True if an attempt may have been applied. This flag does not cover the attempts that the client abandoned because
+   * their host was silent. Those attempts are in `#abandoned`, and a late answer can still say that such an attempt had
+   * no effect.
    */
   #isUnknown = false;
   readonly #abandoned: SilenceError[] = [];
@@ -71,9 +72,9 @@ export class SilentHosts {
   explain(error: unknown): unknown {
     const isUnknown = this.#isUnknown || this.#abandoned.some(({ lateRejection }) => lateRejection === undefined);
     if (!isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
-    // Prefer a late rejection to DL_ERR_NOT_LEADER. A late rejection is a host's answer, after the client had given
-    // up on it, that the attempt had no effect. It says more than the errors of the followers: while a command waits on
-    // the leader, they can only say that they do not lead.
+    // Prefer a late rejection to DL_ERR_NOT_LEADER. A late rejection arrives after the client has abandoned an attempt,
+    // and says that the attempt had no effect. It is more informative than the followers' errors: while a command waits
+    // on the leader, the followers can only say that they do not lead.
     if (!isUnknown) return (error.code === "DL_ERR_NOT_LEADER" && this.#abandoned.at(-1)?.lateRejection) || error;
     const isAbort = error.code === "DL_ERR_ABORTED" || error.code === "DL_ERR_CANCELED";
     if (isAbort || !this.#areTooMany()) return errorWithOutcome(error, "unknown");

@@ -3,8 +3,8 @@
  * shard has a range of slots (shared/codec/slots.ts). The map applies the registry's changes until `close`.
  *
  * Invariants: a slot keeps its shard until the registry names another shard, so calls continue while the registry is
- * disconnected from all hosts. A list of shards covers each slot once, although the children of a split may arrive one
- * by one.
+ * disconnected from all hosts. Each list of shards that the map returns covers each slot once, although the registry
+ * may report the children of a split one by one.
  */
 import { defined } from "../../assert.js";
 import { SLOTS, slotOf } from "../../codec/slots.js";
@@ -21,7 +21,7 @@ type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "foll
 /** Tells which shard has each slot of a keyspace, and keeps this up to date from the registry. */
 export class SlotMap {
   /**
-   * Called when the name of this map's keyspace (`keyspace`) passes to other shards. That happens, for example, when a
+   * Called when other shards take over the name of this map's keyspace (`keyspace`). That happens, for example, when a
    * keyspace that was restored from a backup is promoted to replace the original.
    */
   onPromotion: (() => void) | undefined;
@@ -34,7 +34,7 @@ export class SlotMap {
   readonly #byShard = new Map<ShardId, Slots>();
   /** The keyspace of each shard that currently belongs to one. */
   readonly #owners = new Map<ShardId, string>();
-  /** The slots that each shard has, or had last. */
+  /** The current slot range of each shard, or its last range if the shard no longer has one. */
   readonly #ranges = new Map<ShardId, ShardSlots>();
   readonly #retired = new Set<ShardId>();
   /**
@@ -63,7 +63,8 @@ export class SlotMap {
   }
 
   /**
-   * The name of the keyspace that this map is for. If none was given, it is undefined until the default one is known.
+   * The name of the keyspace that this map is for. If no name was given, it is undefined until the default keyspace is
+   * known.
    */
   get keyspace(): string | undefined {
     return this.#wanted;
@@ -89,8 +90,8 @@ export class SlotMap {
   }
 
   /**
-   * Returns the shard that has `slot` in the keyspace to which `shardId` belongs. Undefined if the registry does not
-   * know both shards yet.
+   * Returns the shard that has `slot` and is in the same keyspace as `shardId`. Returns undefined until the registry
+   * knows both `shardId` and that shard.
    */
   beside(shardId: ShardId, slot: number): ShardId | undefined {
     const target = this.#byShard.get(shardId)?.[slot] || undefined;
@@ -105,12 +106,14 @@ export class SlotMap {
    */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
-  /** True if the shard was split. `locate` then returns one of the new shards, which continues the shard's history. */
+  /**
+   * True if the shard was split. `locate` then returns one of its child shards, which continues the parent's history.
+   */
   readonly isRetired = (shardId: ShardId): boolean => this.#retired.has(shardId);
 
   /**
-   * Returns a function that finds the children of a split shard. It waits up to `timeoutMs` for the registry to learn
-   * of the split.
+   * Returns a function that finds the children of a split shard. The returned function waits up to `timeoutMs` for the
+   * registry to learn of the split.
    */
   successorsWithin(timeoutMs: number): (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]> {
     return async (shardId, error) => {
@@ -277,9 +280,9 @@ export class SlotMap {
   }
 
   /**
-   * Assigns the slots of all current shards again, after a shard is reported as split. A lagging host can for a while
-   * report the split parent as the owner of its former slots, which overwrites the children in this map. The registry
-   * does not report the children again, so their slots must be refilled here.
+   * Assigns the slots of all current shards again, after a shard is reported as split. For a while, a lagging host can
+   * report that the split parent still owns its former slots. Such a report overwrites the children in this map. The
+   * registry does not report the children again, so their slots must be refilled here.
    */
   #refillAll(): void {
     for (const shardId of this.#owners.keys()) this.#fill(shardId);
@@ -298,9 +301,9 @@ export class SlotMap {
     else this.#retired.delete(shardId);
     const own = ordinary ?? copySlots;
     if (own === undefined) this.#owners.delete(shardId);
-    // Record the former range of a shard that was split, too. A host that has started since the split never saw that
-    // shard own its slots. But it may still have a replica of that shard, and needs this range to find the child
-    // shards.
+    // If the shard was split, record its former range. A host that started after the split has never seen the parent as
+    // the owner of these slots. But the host may still have a replica of the parent, and needs this range to find the
+    // child shards.
     const range = own ?? retiredSlots;
     if (range === undefined) return;
     const { keyspace } = range;
