@@ -29,17 +29,17 @@ export interface QueryContext<State, Collections = unknown> {
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /**
-   * The version of this object type under which the command's arguments were stored, so they have that version's
-   * format. For a task, it is this type's version in the code that set the timer, sent the message or request, or
-   * started the effect. For a call, it is the current version, or the version of the effect that makes the call. Hosts
-   * always set this field. It is optional only so that tests can build a context by hand.
+   * The version of this object type under which the command's arguments were stored. The arguments have that version's
+   * format. For a task, `from` is this type's version in the code that set the timer, sent the message or request, or
+   * started the effect. For a call, `from` is the current version or, if an effect makes the call, the effect's
+   * version. Hosts always set this field. It is optional only so that tests can build a context by hand.
    */
   readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
   remove(): void;
   /**
    * Sets the object's alarm: its `alarm` function runs at this time, in milliseconds since 1970. An object has one
-   * alarm, and `undefined` clears it. For several, use `schedule`.
+   * alarm, and `undefined` clears it. To set several times, use `schedule`.
    *
    * @example
    * ```ts
@@ -65,7 +65,7 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    * committed with this command, as in a transactional outbox. Nobody gets its answer.
    *
    * A command that sends to its own object type must not return the result of `send`, or TypeScript cannot infer that
-   * type. So put the body of an arrow function in braces.
+   * object type. If such a command is an arrow function, put its body in braces.
    *
    * @example
    * ```ts
@@ -90,9 +90,9 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
     ...args: CallArguments<Target, Name, Target["commands"][Name]>
   ): void;
   /**
-   * Sends a request: like `send`, but the answer comes back, once. `reply` names the command of this object that gets
-   * it, with a {@link Reply} and an {@link Asked} as its arguments. List that command in `internal`, or a client could
-   * call it with a forged answer.
+   * Sends a request: like `send`, but the answer comes back, once. `reply` is the name of one of this object's
+   * commands. That command receives the answer, and is called with a {@link Reply} and an {@link Asked}. List that
+   * command in `internal`, or a client could call it with a forged answer.
    *
    * @example
    * ```ts
@@ -213,8 +213,8 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
   /** Cancels the timer of this name, if there is one. */
   unschedule(name: string): void;
   /**
-   * Sets the object's time to live (TTL): removes it at this time, in milliseconds since 1970, as `remove` does. A
-   * later call replaces the time, and `undefined` clears it.
+   * Sets the object's time to live (TTL): the object is deleted at `timeMs`, in milliseconds since 1970, as if by
+   * `remove`. A later call replaces the time, and `undefined` clears it.
    *
    * @example
    * ```ts
@@ -254,14 +254,14 @@ export interface Hooks<State, Collections = unknown> {
   /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */
   readonly version?: number;
   /**
-   * Upgrades a state that the older version `from` has written, and returns the new state. Hosts always pass the
-   * parameter `object`, although its type is optional.
+   * Upgrades a state that was written by an older version, and returns the new state. `from` is that older version.
+   * Hosts always pass the parameter `object`, although its type is optional.
    */
   migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
-   * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`,
-   * `find` and `exists`, this function is called with the key "" and the name "keys". For `exists` with a `caller`, it
-   * is called with the object's key and the name "exists". Hosts always pass `context`.
+   * Returns true if the caller may call the command or query `name`, or follow the collection `name`. For `keys`, for
+   * `find`, and for `exists` without a `caller`, this function is called with the key "" and the name "keys". For
+   * `exists` with a `caller`, it is called with the object's key and the name "exists". Hosts always pass `context`.
    */
   authorize?(
     caller: string | undefined,
@@ -274,8 +274,9 @@ export interface Hooks<State, Collections = unknown> {
 /** The fourth argument of `authorize`. */
 export interface AuthorizeContext<State> {
   /**
-   * The state that the command, answer or rows would come from, read-only. It is the initial state for an object that
-   * does not exist, and for `keys`, `find` and `exists`.
+   * The read-only state on which the command would run, or from which the answer or rows would come. It is the initial
+   * state if the object does not exist. It is also the initial state for `keys`, for `find`, and for `exists` without a
+   * `caller`.
    */
   readonly state: State;
 }
@@ -302,17 +303,19 @@ export interface ObjectDefinition<
   readonly queries: Queries;
   /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
   readonly args: Args & Schemas;
-  /** Ordered tables of each object: `{ messages: collection<Message>() }`. */
+  /** The collections (ordered tables) that each object has, for example `{ messages: collection<Message>() }`. */
   readonly collections?: Collections & CollectionDefinitions;
   /**
    * Secondary indexes for `find`: functions that map the state to the indexed value, or to `undefined`. `defineObject`
-   * also accepts `{ version, value }`, and does not rebuild such an index until the index's `version` changes.
+   * also accepts an index in the form `{ version, value }`. Such an index is not rebuilt until its own `version`
+   * changes.
    */
   readonly indexes?: Indexes & IndexFunctions<never>;
   /**
-   * Asynchronous work for `start`, by name. Each has `run`, which gets an {@link EffectContext}, and optionally `done`,
-   * `failed`, `args`, `timeoutMs` (of one attempt, default 300,000), `attempts` (default: no limit),
-   * `retry: { minMs, maxMs }` (the backoff, default 1,000 to 300,000) and `concurrency` (attempts at a time on one host).
+   * The effects, by name: asynchronous work that a command begins with `start`. Each effect has a function `run`, which
+   * gets an {@link EffectContext}. Its optional fields are `done`, `failed`, `args`, `timeoutMs` (of one attempt,
+   * default 300,000), `attempts` (default: no limit), `retry: { minMs, maxMs }` (the backoff, default 1,000 to 300,000)
+   * and `concurrency` (attempts at a time on one host).
    */
   readonly effects?: Effects & Readonly<Record<string, EffectDefinition>>;
   /** Commands that clients cannot call. Only messages, replies, timers and effects may run them. */
@@ -320,8 +323,8 @@ export interface ObjectDefinition<
 }
 
 /**
- * The arguments that a caller passes to the method called `Name`, whose function type is `M`. They follow from the
- * method's schemas if the definition has any for it, and otherwise from the parameters of `M`.
+ * The arguments that a caller passes to the method called `Name`, whose function type is `M`. If the definition has
+ * schemas for the method, the argument types come from those schemas. Otherwise they come from the parameters of `M`.
  */
 export type CallArguments<Definition, Name, M> =
   Definition extends ObjectDefinition<object, unknown, unknown, infer Args>
@@ -350,7 +353,7 @@ type PublicCommands<Definition extends ObjectDefinition> =
 
 /** A subscription, for `for await`: the answers to a watched query, or the rows of `follow`. */
 export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
-  /** Ends the watch, also while a loop waits for its next answer. */
+  /** Ends the watch, even while a loop is waiting for the next answer. */
   return(): Promise<IteratorResult<Answer>>;
 }
 
@@ -406,8 +409,8 @@ export interface ObjectOptions {
   /** Aborts the handle's calls and watches. A command that was already sent rejects with outcome `unknown`. */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Time limit of each call, and of the first answer of a watch, in milliseconds. Default: the client's limit, and
-   * 10,000 in an effect.
+   * Time limit of each call, and of the first answer of a watch, in milliseconds. The default is the client's time
+   * limit, or 10,000 for a handle inside an effect.
    */
   readonly timeoutMs?: number | undefined;
 }
@@ -415,10 +418,10 @@ export interface ObjectOptions {
 /** First argument of an effect's `run`. */
 export interface EffectContext {
   /**
-   * The id of this effect: a UUID that is the same in every attempt and on every host. It also stays the same if the
-   * timer or message that started the effect runs again after a restore, even with other arguments. So the id alone
-   * does not identify the work: pass the external service an idempotency key that also names the work, such as
-   * `${id}:${order}`.
+   * The id of this effect: a UUID that is the same in every attempt and on every host. After a restore, the timer or
+   * message that started the effect may run again. The effect then gets the same id, even if its arguments differ. So
+   * the id alone does not identify the work: pass the external service an idempotency key that also names the work,
+   * such as `${id}:${order}`.
    */
   readonly id: string;
   /** Key of the object that started the effect. */
@@ -426,8 +429,8 @@ export interface EffectContext {
   /** The version that the object type had when the effect was started. Hosts always set it. */
   readonly from?: number;
   /**
-   * Number of this attempt, from 1, counted over all hosts. It may exceed `attempts`, because attempts that a planned
-   * shutdown aborts do not count towards that limit.
+   * Number of this attempt, from 1, counted over all hosts. It may exceed the limit `attempts`, because an attempt does
+   * not count towards that limit if it is aborted by a planned shutdown.
    */
   readonly attempt: number;
   /**
@@ -470,16 +473,20 @@ export interface EffectOptions {
   /** Time limit of one attempt in milliseconds, at most a day. Default 300,000. */
   readonly timeoutMs?: number | undefined;
   /**
-   * After this many attempts, the effect fails with an unknown outcome. An attempt that a planned shutdown aborts does
-   * not count, unless the limit is 1: then `run` begins at most once, and possibly never. Default: no limit.
+   * After this many attempts, the effect fails with an unknown outcome. An attempt does not count if it is aborted by a
+   * planned shutdown. The exception is a limit of 1: such an attempt then counts, so `run` begins at most once, and
+   * possibly never. Default: no limit.
    */
   readonly attempts?: number | undefined;
   /**
-   * Bounds of the pause between attempts, in milliseconds. It begins at `minMs` and doubles up to `maxMs`, with jitter.
-   * Default 1,000 and 300,000.
+   * Bounds of the pause between attempts, in milliseconds. The pause begins at `minMs` and doubles up to `maxMs`, with
+   * jitter. Default 1,000 and 300,000.
    */
   readonly retry?: { readonly minMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;
-  /** Number of attempts of this effect that run at a time on one host, over all objects. Default: the host's limit. */
+  /**
+   * Maximum number of concurrent attempts of this effect on one host, counted over all objects. Default: the host's
+   * limit.
+   */
   readonly concurrency?: number | undefined;
 }
 
@@ -499,8 +506,8 @@ export type Reply<Value = unknown> =
   | { readonly value?: undefined; readonly refusal: string; readonly data: Readonly<Record<string, unknown>> };
 
 /**
- * The request that a reply answers. The command that receives the reply gets it as its third argument, after the
- * context and the {@link Reply}.
+ * The request that a reply answers. The command that receives the reply gets this request as its third argument, after
+ * the context and the {@link Reply}.
  */
 export interface Asked<Args extends readonly unknown[] = readonly unknown[]> {
   /** Key of the object that was asked. */

@@ -1,14 +1,15 @@
 /**
  * The fields that a client and a shard exchange while a reader of the change feed is more than one page behind
  * (docs/internals/change-log.md#catching-up). The client first scans the unread change log without values, and keeps
- * only the last item for each state, row and timer. The result is its backlog, for which it then fetches the values in
- * parts. Hosts of version 0.7 ignore these fields, and answer with an ordinary page.
+ * only the last item for each state, row and timer. The items that remain are the client's backlog. The client then
+ * fetches their values, one part of the backlog at a time. Hosts of version 0.7 ignore these fields, and answer with an
+ * ordinary page.
  */
 import { invalid } from "../input/arguments.js";
 
 /**
- * The size at which a page of the change feed is full. A reader that cannot catch up at this size may ask for a
- * multiple of it.
+ * The size at which a page of the change feed is full. A reader that cannot catch up with pages of this size may ask
+ * for a multiple of this size.
  */
 export const FEED_PAGE_BYTES = 512 * 1024;
 /** The highest multiple of `FEED_PAGE_BYTES` that a reader may ask for. */
@@ -30,13 +31,16 @@ export interface BacklogItem {
 /** The next items of a reader's backlog. The items of each object are in log order. */
 export interface BacklogPart {
   readonly items: readonly BacklogItem[];
-  /** The lowest log offset among the backlog's items that are not in this part, or `end` if this part has them all. */
+  /**
+   * The lowest log offset in the rest of the backlog, outside this part. It equals `end` if this part contains all of
+   * the backlog's items.
+   */
   readonly restOffset: number;
   /** The backlog covers the log up to this offset. */
   readonly end: number;
 }
 
-/** The fields of a request for changes with which a reader scans and fetches its backlog. */
+/** The backlog fields of a request for changes. A reader uses them to scan and fetch its backlog. */
 export interface BacklogRequest {
   /** Asks for the change log's items from this offset on, without their values. */
   readonly scanFrom?: number | undefined;
@@ -70,9 +74,9 @@ export interface BacklogAnswer {
 const ENTRY_BYTES = 200;
 
 /**
- * Deduplicates change log items, which must be added in log order. Of the items that mention the same state, row or
- * timer, it keeps only the last. Keeping the first would be wrong, because an item between the first and the last may
- * clear what the first has delivered.
+ * Deduplicates change log items, which must be added in log order. If several items mention the same state, row or
+ * timer, only the last item is kept. Keeping the first item would be wrong, because an item between the two may clear
+ * the data that the first item has delivered.
  */
 export class BacklogDeduplicator {
   /** Estimated heap size. */

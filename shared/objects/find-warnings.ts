@@ -21,8 +21,9 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
 }
 
 /**
- * Yields a warning for each condition whose type matches none of the values in `places`, which is a sample of encoded
- * index entries. One match is enough, because an index may contain values of different types.
+ * Yields a warning for each condition whose type matches none of the values in `places`. `places` is a sample of
+ * encoded index entries. One matching value is enough to prevent the warning, because an index may contain values of
+ * different types.
  */
 export function* typeMismatchWarnings(conditions: Plain, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);

@@ -1,7 +1,7 @@
 /**
  * Implements `follow`: watches the last key of a collection, and fetches the rows up to that key in pages. The position
- * is kept by the client and not by a host, so a lost connection or a watch that skips values neither loses nor repeats
- * a row.
+ * is kept by the client and not by a host. So no row is lost or repeated, even if the connection is lost or the watch
+ * skips values.
  */
 
 import { OpError } from "../errors.js";
@@ -25,8 +25,8 @@ export type CollectionName<Definition> =
 /** A row together with a cursor, from which `follow` can resume. */
 export interface CursorRow<Value = unknown> extends Row<Value, number> {
   /**
-   * Pass the cursor as `after` to continue after this row. Unlike the key, it also lets the reader detect that the
-   * object was removed and created again. The property is not enumerable, so copies of the row lack it.
+   * Pass the cursor as `after` to continue after this row. Unlike the row's key, the cursor also lets the reader detect
+   * that the object was removed and created again. The property is not enumerable, so copies of the row lack it.
    */
   readonly cursor: string;
 }
@@ -74,14 +74,14 @@ export interface CollectionTail {
   readonly last: number;
   /**
    * Identifies the object state on which `authorize` was evaluated, so that a change of that state can be detected.
-   * Only a web server gets it, and only if `authorize` reads the state.
+   * Only a web server gets this field, and only if `authorize` reads the state.
    */
   readonly stamp?: string;
 }
 
 /**
- * The users for whom a web server follows a collection with one shared stream, grouped by stamp. A stamp identifies the
- * object state on which a user was last authorized (see `CollectionTail`). The key "" means no stamp.
+ * The users who share one `follow` stream of a web server, grouped by stamp. A stamp identifies the object state on
+ * which a user was last authorized (see `CollectionTail`). The key "" means no stamp.
  */
 export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
 
@@ -93,15 +93,15 @@ export interface FollowPageRequest extends FollowedCollection {
   readonly after: number;
   readonly last?: number | undefined;
   /**
-   * The users for whom a web server requests this page. `authorize` is called for them instead of for the caller,
-   * except for users whose stamp is still current. The request fails only if none of the users is allowed. Hosts before
-   * version 0.4 ignore the field.
+   * The users for whom a web server requests this page. `authorize` is called for these users instead of for the
+   * caller. It is skipped for users whose stamp is still current. The request fails only if none of the users is
+   * allowed. Hosts before version 0.4 ignore the field.
    */
   readonly readers?: UsersByStamp;
   /**
-   * Set when a web server watches the end of a collection. The server thereby promises to send `readers` in its page
-   * requests whenever it has seen a `stamp`, which identifies the object state on which `authorize` ran (see
-   * `CollectionTail`). Web servers before version 0.4 do not send `readers`.
+   * Set when a web server watches the end of a collection. By setting this field, the server promises to send `readers`
+   * in its page requests whenever it has seen a `stamp`. A stamp identifies the object state on which `authorize` ran
+   * (see `CollectionTail`). Web servers before version 0.4 do not send `readers`.
    */
   readonly namesReaders?: true;
 }
@@ -141,7 +141,7 @@ export interface FollowHooks {
   readonly onTail?: () => void;
   /** Called before the loop ends because of `untilRemoved`. */
   readonly onRemoved?: () => void;
-  /** Once this returns true, an error ends the iteration instead of being thrown. */
+  /** Once this callback returns true, errors are no longer thrown: an error just ends the iteration. */
   readonly hasEnded?: () => boolean;
 }
 

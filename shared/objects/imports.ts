@@ -5,8 +5,8 @@ export const RecordResult = {
   Written: 0,
   Skipped: 1,
   /**
-   * The record was written, and replaced an existing object. That object's unfinished effects, or the replies that it
-   * awaited, were dropped.
+   * The record was written, and replaced an existing object. The replaced object had unfinished effects or was awaiting
+   * replies, and these were dropped.
    */
   DroppedWork: 2,
 } as const;
@@ -18,12 +18,12 @@ export const RecordResult = {
 export type ImportPageResult = Uint8Array | number;
 
 /**
- * Options for an import page. With a mode, the shard may suspend the timers of the imported objects, so a client that
- * sends a mode must later resume the suspended objects (the operation `releaseObjects`).
+ * Options for an import page. If a page has these options, the shard may suspend the timers of the imported objects. So
+ * a client that sends them must later resume the suspended objects with the operation `releaseObjects`.
  */
 export interface ImportMode {
   /**
-   * If true, all timers, alarms and expiries are suspended. Otherwise they are suspended only for objects that have an
+   * If true, all timers, alarms and expiries are suspended. If false, they are suspended only for an object that has an
    * overdue timer or alarm, or whose timers arrive in several pages.
    */
   readonly holdsAll: boolean;
@@ -45,8 +45,8 @@ export interface ImportState {
   readonly isEmpty: boolean;
   readonly heldObjects: number;
   /**
-   * The progress that an earlier run of the same import has recorded. Empty if there was no such run, or if it
-   * finished.
+   * The progress that was recorded by an earlier run of the same import. Empty if there was no earlier run, or if that
+   * run finished.
    */
   readonly progress: string;
 }

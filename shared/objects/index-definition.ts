@@ -1,6 +1,7 @@
 /**
- * A definition may give an index as a plain function, or as `{ version, value }`. `defineObject` turns the second form
- * into a function that has these two properties, so that every index of a definition can be called.
+ * A definition may give an index as a plain function, or as `{ version, value }`. `defineObject` turns
+ * `{ version, value }` into a function that has the properties `version` and `value`, so that every index of a
+ * definition can be called.
  */
 import { invalid } from "../input/arguments.js";
 import { checkOptionsObject } from "./collection.js";
@@ -31,7 +32,7 @@ export function indexFunctionOf(
     throw invalid(`${what}.version is ${describeWithoutContent(version)}, expected a whole number from 1`);
   }
   checkFunction(`${what}.value`, value);
-  // Wrap the application's function instead of adding properties to it, because it may serve several indexes.
+  // Wrap the application's function instead of adding properties to it, because several indexes may share it.
   return Object.freeze(Object.assign((state: never) => (value as IndexFunction)(state), { version, value }));
 }
 

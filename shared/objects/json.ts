@@ -1,11 +1,13 @@
 /**
- * Values of objects as JSON, for HTTP and for exports. A value that JSON lacks is an object with one property:
- * {"$bigint": "12"}, {"$bytes": base64}, {"$map": [[key, value]]}, {"$set": […]}, {"$undefined": true}. A plain object
- * that looks like one of these is written as {"$object": …}, so every value comes back as it was.
+ * Converts the values of objects to and from JSON, for HTTP and for exports. A value that JSON cannot represent is
+ * written as an object with one property, whose name is called a tag: {"$bigint": "12"}, {"$bytes": base64},
+ * {"$map": [[key, value]]}, {"$set": […]}, {"$undefined": true}. A plain object that looks like one of these is written
+ * as {"$object": …}, so every value comes back as it was.
  *
- * An object without a prototype is {"$object": [[key, value]]}, a Date {"$object": "2030-01-01T00:00:00.000Z"}, and a
- * hole in an array {"$undefined": "hole"}. These three reuse existing tags, because a new tag would change the meaning
- * of existing exports, and older versions would read it as a plain object.
+ * An object without a prototype is written as {"$object": [[key, value]]}. A hole in an array is written as
+ * {"$undefined": "hole"}, and a Date as {"$object": "2030-01-01T00:00:00.000Z"}. These three forms reuse existing tags,
+ * because a new tag would change the meaning of existing exports, and older versions would read the new tag as a plain
+ * object.
  */
 
 import { escapeJson, parseJson } from "../codec/json-text.js";
@@ -140,7 +142,8 @@ function isHole(json: unknown): boolean {
 }
 
 /**
- * Decodes the string of a `$bigint`, `$bytes` or `$object` (Date) tag. Returns undefined if it is invalid for the tag.
+ * Decodes the string of a `$bigint`, `$bytes` or `$object` (Date) tag. Returns undefined if the string is invalid for
+ * the tag.
  */
 function scalarOf(tag: string | undefined, text: string): unknown {
   if (tag === "$bigint" && /^-?\d+$/.test(text)) return BigInt(text);

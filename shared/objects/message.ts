@@ -4,8 +4,8 @@ import type { ValueReader, ValueWriter } from "./value.js";
 const NOTHING = new Uint8Array(0);
 
 /**
- * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. It
- * is meant for the plans of admin requests that let the restored objects run.
+ * Warns that after a restore from a backup, new effects can get the ids of effects that have run since that backup. The
+ * warning belongs in the plan of an admin request if that request lets the restored objects run.
  */
 export const REPEATED_EFFECT_IDS_WARNING =
   "warning: timers of objects give new effects the ids of those since the backup, so a provider that gets only the id as its idempotency key may skip them";
@@ -19,7 +19,7 @@ export interface Message {
   readonly args: Uint8Array;
 }
 
-/** Identifies the effect that makes a call, for the case that the effect calls the object that started it. */
+/** Identifies the calling effect when an effect calls its own object, which is the object that started the effect. */
 export interface EffectCallOrigin {
   /**
    * Identifies the object that started the effect. If that object is removed and created again, the new object has
@@ -29,10 +29,15 @@ export interface EffectCallOrigin {
   readonly taskId: number;
 }
 
-/** A call that an effect makes to an object. `origin` is set if it calls the object that started the effect. */
+/**
+ * A call that an effect makes to an object. `origin` is set if the called object is the one that started the effect.
+ */
 export interface EffectCallMessage extends Message {
   readonly origin?: EffectCallOrigin | undefined;
-  /** The version of the called object type in the code that runs the effect. Set only from feature level 5 on. */
+  /**
+   * The version of the called object's type, as defined in the code that runs the effect. Set only from feature level 5
+   * on.
+   */
   readonly from?: number | undefined;
 }
 

@@ -1,6 +1,6 @@
 /**
- * Supports `migrate` with one step for each version. A definition stores the steps as a single function, so hosts
- * handle only that form.
+ * Lets an application write `migrate` as steps, one for each version. A definition stores the steps as a single
+ * function, so hosts only ever handle a function.
  */
 import { invalid } from "../input/arguments.js";
 import { describeWithoutContent } from "./order.js";
