@@ -35,29 +35,31 @@ import {
 import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
 
 /**
- * One object, as it is exported and imported. The rows of a large collection come before the object, in separate
- * records that have `collection` and `rows` but no `state`. If the object has many timers, they also come before it, in
- * records that have only `timers`.
+ * One object, as it is exported and imported. The rows of a large collection come before the object's own record, in
+ * separate records that have `collection` and `rows` but no `state`. If the object has many timers, the timers also
+ * come before its record, in records that have only `timers`.
  */
 export interface ObjectRecord {
   readonly type: string;
   readonly key: string;
-  /** Version of the definition that wrote the state. An import without one takes the version of the hosts. */
+  /**
+   * Version of the definition that wrote the state. If an imported record has no version, it gets the version that the
+   * hosts run.
+   */
   readonly version?: number;
   readonly state?: unknown;
   /** In an export with `revisions`: an opaque string that changes whenever the object does. An import ignores it. */
   readonly revision?: string;
   /**
-   * In an import: the object is replaced only if its current `revision` equals this value, with or without `replace`.
+   * In an import: the object is replaced only if its current `revision` equals this value. This applies whether or not
+   * the import has the option `replace`.
    */
   readonly ifRevision?: string;
   /** Time of the object's alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
-  /**
-   * The version of the type that set the object's alarm, and the string from which the alarm derives the ids of its
-   * effects. They mean the same as `version` and `seed` in a timer.
-   */
+  /** The version that the object type had when the alarm was set. It means the same as `version` in a timer. */
   readonly wakeVersion?: number;
+  /** The string from which the alarm derives the ids of its effects. It means the same as `seed` in a timer. */
   readonly wakeSeed?: string;
   /** Time at which the object expires and is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
@@ -85,7 +87,10 @@ export interface ObjectTimer {
   readonly time: number;
   readonly command: string;
   readonly args: readonly unknown[];
-  /** In an export: the version of the type that set the timer. Default in an import: the version of the object. */
+  /**
+   * In an export: the version that the object type had when the timer was set. Default in an import: the version of the
+   * object.
+   */
   readonly version?: number;
   /**
    * In an export: the string from which the timer derives the ids of its effects. Default: the timer's name and time.
@@ -115,14 +120,17 @@ export function sizeOfRow([key, value, version]: EncodedRow): number {
   return value.length + (version === undefined ? 32 : 42) + (typeof key === "string" ? 3 * key.length : 0);
 }
 
-/** A collection of a record as it is sent to or from a shard. `last` is the last key that `append` has used. */
+/**
+ * One collection in an `EncodedRecord`, in the form that is sent to or from a shard. `last` is the last key that
+ * `append` has used.
+ */
 export interface EncodedCollection {
   readonly name: string;
   readonly last: number;
   readonly rows: readonly EncodedRow[];
   /**
-   * Set in an export if the rows do not fit into one page together with the object's earlier collections, and so must
-   * be fetched page by page.
+   * Set in an export if the rows do not fit into one page together with the object's earlier collections. The rows must
+   * then be fetched page by page.
    */
   readonly isLarge?: true;
   /**
@@ -148,15 +156,15 @@ export const EFFECT_COUNT_KEY = "";
  */
 export const REPLY_COUNT_KEY = "\0";
 
-/** One record of an export or import, which describes one object, as it is sent to or from a shard. */
+/** One record of an export or import, in the form that is sent to or from a shard. It describes one object. */
 export type EncodedRecord = Omit<
   ObjectRecord,
   "collections" | "collection" | "rows" | "timers" | "expireAt" | "separateRows" | "separateTimers"
 > & {
-  /** The first page of its timers. */
+  /** The first page of the object's timers. */
   readonly timers?: readonly EncodedTimer[];
   readonly hasMoreTimers?: true;
-  /** In an import: the number of pages that `setTimers` adds afterwards. */
+  /** In an import: the number of further pages of timers, which the operation `setTimers` adds afterwards. */
   readonly missingPages?: number;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
@@ -217,8 +225,8 @@ export type EncodedChange =
       });
 
 /**
- * An alarm, message, timer or effect whose last run has thrown an error. Normally it is retried. The fields
- * `isStopped`, `awaitsVersion` and `givenUp` mark the cases in which it is not.
+ * An alarm, message, timer or effect whose last run has thrown an error. Normally the task is retried. The fields
+ * `isStopped`, `awaitsVersion` and `givenUp` mark the exceptions.
  */
 export interface FailingTask {
   /** Name of the object's type. */
@@ -242,8 +250,8 @@ export interface FailingTask {
   readonly awaitsVersion?: true;
   /**
    * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
-   * "refused", or the code that `failed` would have received, such as "attempts". It is "replaced" if an import has
-   * replaced the object.
+   * "replaced" if an import has replaced the object. Otherwise it is "refused", or the code that `failed` would have
+   * received, such as "attempts".
    */
   readonly givenUp?: string;
 }
@@ -297,11 +305,14 @@ export interface ObjectShardStatus {
   /** The indexes of each object type. Absent if there are none. */
   readonly indexes?: readonly IndexStatus[];
   readonly alarms: number;
-  /** Messages that wait to be delivered or to run. */
+  /** Number of messages that are waiting to be delivered or to run. */
   readonly messages: number;
   /** Number of timers, including those set by `expireAt`. Absent if there are none. */
   readonly timers?: number;
-  /** Effects that wait or run, or whose `done` or `failed` has not run. Absent if there are none. */
+  /**
+   * Number of effects that are waiting or running, or whose `done` or `failed` has not run yet. Absent if there are
+   * none.
+   */
   readonly effects?: number;
   /** Number of objects that await the reply to an `ask`. Absent if there are none, and below feature level 8. */
   readonly awaitingReplies?: number;
@@ -310,7 +321,10 @@ export interface ObjectShardStatus {
    * there are none.
    */
   readonly heldObjects?: number;
-  /** Set in a restored keyspace, until `keyspace resume`: its alarms and messages do not run. */
+  /**
+   * Set in a restored keyspace until an operator runs `keyspace resume`. While it is set, the keyspace's alarms and
+   * messages do not run.
+   */
   readonly isPaused?: true;
   /** Set while the shard accepts no calls because it is being split. */
   readonly isFrozen?: true;
@@ -326,7 +340,7 @@ export interface ObjectShardStatus {
   /** The version of each object type in the code that each replica runs, by replica id and type. */
   readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
   readonly failingCount: number;
-  /** The first 100 failing tasks, the stopped ones first. */
+  /** The first 100 failing tasks. Stopped tasks are listed first. */
   readonly failing: readonly FailingTask[];
   /**
    * Up to 100 of the effects that have failed permanently without a `failed` handler, newest first. Absent if there are
@@ -334,15 +348,18 @@ export interface ObjectShardStatus {
    */
   readonly givenUp?: readonly FailingTask[];
   /**
-   * Total number of effects that have failed permanently without a `failed` handler, and that the shard still lists.
-   * Absent if there are none.
+   * Total number of effects that have failed permanently without a `failed` handler. Counts only the effects that the
+   * shard still lists. Absent if there are none.
    */
   readonly givenUpCount?: number;
   /**
    * The first 100 groups of blocked messages that the answering replica knows of. Hosts of version 0.2 omit this field.
    */
   readonly delays?: readonly Delay[];
-  /** How far the shard's clock is ahead of the hosts' clocks, in milliseconds. Absent unless it exceeds 10 seconds. */
+  /**
+   * How far the shard's clock is ahead of the hosts' clocks, in milliseconds. Present only if the difference exceeds 10
+   * seconds.
+   */
   readonly aheadMs?: number;
 }
 
@@ -350,18 +367,24 @@ export interface ObjectShardStatus {
 export interface FailureDetails {
   /** Time of the run, in milliseconds since 1970. */
   readonly timeMs: number;
-  /** The host that ran the code. Its log has the whole stack trace, under the id that `error` contains. */
+  /**
+   * The host that ran the code. That host's log has the whole stack trace. To find it, look for the id that appears in
+   * `error`.
+   */
   readonly hostId: string;
   /**
-   * The exception, such as "TypeError: …". Empty if the application threw none, in which case `error` has the whole
-   * reason.
+   * The exception, such as "TypeError: …". Empty if the application did not throw an exception. In that case, `error`
+   * has the whole reason.
    */
   readonly text: string;
   /** The frames of the stack trace, one per line. For an alarm or message, only the first frame is kept. */
   readonly stack: string;
 }
 
-/** A failed call or task. The details are missing if a host of version 0.2 ran it, or if it has crashed its host. */
+/**
+ * A failed call or task. The fields of `FailureDetails` are missing if the call or task ran on a host of version 0.2,
+ * or has crashed its host.
+ */
 export interface ObjectFailure extends Partial<FailureDetails> {
   readonly kind: "call" | "message" | "alarm" | "timer" | "effect";
   /** The name of a timer, or the id of an effect. */
@@ -376,8 +399,8 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   /** Name of the authenticated caller of a call. */
   readonly caller?: string;
   /**
-   * The error as a caller sees it. For an exception, it has the method's name and the id of the exception. If the code
-   * has broken one of Drumline's rules, it names that rule.
+   * The error as a caller sees it. For an exception, the text has the method's name and the id of the exception. If the
+   * application's code has broken one of Drumline's rules, the text names that rule.
    */
   readonly error: string;
   /** Number of failed runs. Absent for a call. */
@@ -395,8 +418,8 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly isStopped?: true;
   /**
    * Set for an effect that has failed permanently and has no `failed` handler, so it never runs again. The value is
-   * "refused", or the code that `failed` would have received, such as "attempts". It is "replaced" if an import has
-   * replaced the object.
+   * "replaced" if an import has replaced the object. Otherwise it is "refused", or the code that `failed` would have
+   * received, such as "attempts".
    */
   readonly givenUp?: string;
 }
@@ -419,7 +442,7 @@ export interface FailingPage {
   readonly givenUpCount?: number;
 }
 
-/** The failures in a keyspace. All lists begin with the oldest. */
+/** The failures in a keyspace. Each list begins with the oldest failure. */
 export interface FailureReport {
   /** Tasks whose last run has thrown, up to 100 of each shard. */
   readonly failing: readonly ObjectFailure[];
@@ -430,11 +453,14 @@ export interface FailureReport {
    */
   readonly givenUp?: readonly ObjectFailure[];
   /**
-   * Total number of effects that have failed permanently without a `failed` handler, and that the shards still list.
-   * Absent if there are none.
+   * Total number of effects that have failed permanently without a `failed` handler. Counts only the effects that the
+   * shards still list. Absent if there are none.
    */
   readonly givenUpCount?: number;
-  /** Calls that have failed, and effects that have blocked a host. Each host remembers its last 100, until it stops. */
+  /**
+   * Calls that have failed, and effects that have blocked a host. Each host remembers the last 100 of these failures
+   * until the host stops.
+   */
   readonly calls: readonly ObjectFailure[];
   /** The shards and hosts that did not answer, each with the reason. */
   readonly unanswered: readonly string[];
@@ -465,7 +491,7 @@ export interface ObjectInspection {
   readonly state?: unknown;
   /** Version of the definition that wrote the state. */
   readonly version?: number;
-  /** Log index of its last change. */
+  /** Log index of the object's last change. */
   readonly revision?: number;
   /** Size of the encoded state. */
   readonly sizeBytes?: number;
@@ -489,7 +515,10 @@ export interface ObjectInspection {
   readonly waiting: readonly { readonly name: string; readonly args: readonly unknown[] }[];
   /** Total number of messages that have arrived and not run yet. */
   readonly waitingCount: number;
-  /** The first 100 of its tasks (alarm, messages, timers, effects) whose last run has thrown. */
+  /**
+   * The object's first 100 failing tasks: those whose last run has thrown. A task is an alarm, message, timer or
+   * effect.
+   */
   readonly failing: readonly ObjectFailure[];
   /** Total number of the object's tasks whose last run has thrown. */
   readonly failingCount: number;
@@ -499,8 +528,8 @@ export interface ObjectInspection {
    */
   readonly givenUp?: readonly ObjectFailure[];
   /**
-   * Total number of the object's effects that have failed permanently without a `failed` handler, and that are still
-   * listed. Absent if there are none.
+   * Total number of the object's effects that have failed permanently without a `failed` handler. Counts only the
+   * effects that are still listed. Absent if there are none.
    */
   readonly givenUpCount?: number;
 }
@@ -520,7 +549,7 @@ export type EncodedInspection = Omit<
 
 /**
  * Maximum number of outcomes in one log entry, because an outcome's position in the entry is one byte. An outcome is
- * the change to one object, for example by consecutive commands or by an imported record.
+ * the change to one object, such as the change made by consecutive commands or by an imported record.
  */
 export const OUTCOMES_MAX = 255;
 /**
@@ -574,17 +603,17 @@ export type TaskRepairPage = AmendedCounts & { readonly next: Cursor | undefined
 export interface DeliveryReceipt {
   readonly closed: readonly BackpressureTarget[];
   /**
-   * The highest message number that the receiving shard has seen from the sender. A sender that was restored from a
-   * backup may find this number higher than any that it has sent, and then asks the receiver to lower it (a rewind).
-   * The value is 0 if the receiving shard does not support rewinds.
+   * The highest message number that the receiving shard has seen from the sender. If the sender was restored from a
+   * backup, this number may be higher than any number that the sender has sent. The sender then asks the receiver to
+   * lower the number, which is called a rewind. The value is 0 if the receiving shard does not support rewinds.
    */
   readonly last: number;
 }
 
 /**
- * An object that refuses new messages because of backpressure. Without `key`, it is a whole object type. The kinds of
- * senders are numbered (`SenderKind` in nodehost/objects/run/backpressure.ts), and the target refuses every sender
- * whose number is at most `stops`.
+ * An object that refuses new messages because of backpressure. If `key` is absent, the target is a whole object type.
+ * The kinds of senders are numbered (`SenderKind` in nodehost/objects/run/backpressure.ts), and the target refuses a
+ * sender if the number of its kind is at most `stops`.
  */
 export interface BackpressureTarget {
   readonly type: string;
@@ -612,7 +641,7 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   readonly role: "data" | "operate" | "admin";
   /**
    * The feature level that the operation requires. The shard is raised to this level first. If the deployment has not
-   * reached it, the call fails with DL_ERR_VERSION.
+   * reached this level, the call fails with DL_ERR_VERSION.
    */
   readonly level?: 3 | 4 | 7 | 8;
   /**
@@ -621,8 +650,8 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
    */
   readonly isOpenToBrowsers?: true;
   /**
-   * Set if the gRPC service must refuse the operation for a shard whose app is not replicated objects, such as a
-   * key-value store. The check works even on a host that has loaded no object definitions.
+   * Set if the gRPC service must refuse the operation when the shard does not run replicated objects, for example when
+   * it runs a key-value store. The check works even on a host that has loaded no object definitions.
    */
   readonly checksApp?: true;
   /**
@@ -651,7 +680,7 @@ export const OPERATIONS = {
   /** Returns the name under which the host has authenticated the caller. */
   caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
   /**
-   * Returns the recent failures that a host remembers for the given shards, such as failed calls. For this operation
+   * Returns the recent failures, such as failed calls, that a host remembers for the given shards. For this operation
    * and for `methods`, the host need not have a replica of the shard that the call is addressed to.
    */
   failedCalls: operation<{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]>({
@@ -691,9 +720,9 @@ export const OPERATIONS = {
   /** Delivers messages from another shard. The argument is an encoded log entry that contains them. */
   deliver: operation<Uint8Array, DeliveryReceipt>({ role: "admin", parse: parseDelivery }),
   /**
-   * Forwards the claims and results of effect attempts that began in a shard from which this shard was split, directly
-   * or through several splits. (A claim records that a host is running the attempt.) The argument is an encoded log
-   * entry that contains them.
+   * Forwards the claims and results of effect attempts that began in an ancestor of this shard. An ancestor is a shard
+   * from which this shard was split, directly or through several splits. A claim records that a host is running the
+   * attempt. The argument is an encoded log entry that contains the claims and results.
    */
   attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
 
@@ -713,7 +742,8 @@ export const OPERATIONS = {
   }),
   /**
    * Returns one object with its pending tasks. Effects that have failed permanently without a `failed` handler are
-   * included only with `withGivenUp`, because clients before version 0.4 would pass them on with undecoded arguments.
+   * included only if `withGivenUp` is true, because clients before version 0.4 would pass them on with undecoded
+   * arguments.
    */
   inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
     role: "admin",
@@ -761,7 +791,7 @@ export const OPERATIONS = {
       version: given["version"] === undefined ? undefined : checkWholeNumber(given["version"], "version"),
     })),
   }),
-  /** Exports the next page of timers of an object that has too many for its record. */
+  /** Exports the next page of an object's timers, for an object whose timers do not all fit into its record. */
   timers: operation<ObjectName & After & Pick<ExportPageRequest, "withStamps">, TimerPage>({
     role: "admin",
     parse: fields((given) => ({
@@ -789,7 +819,7 @@ export const OPERATIONS = {
   }),
   /**
    * Resumes the timers, alarms and expiries that an import has suspended. One call resumes only a limited number of
-   * timers, so it resolves to those of the given objects that are still suspended.
+   * timers, so some of the given objects may still be suspended afterwards. The call resolves to those objects.
    */
   releaseObjects: operation<{ readonly objects: readonly ObjectName[] }, readonly ObjectName[]>({
     role: "admin",
@@ -798,8 +828,8 @@ export const OPERATIONS = {
   }),
   /**
    * Validates a page as `import` does, but writes no object. Hosts before version 0.4 lack this operation. If a record
-   * has `ifRevision`, the operation resolves to true. That tells the client that the host supports the field, which
-   * hosts before version 0.7 would ignore.
+   * has `ifRevision`, the operation resolves to true. This result tells the client that the host supports `ifRevision`.
+   * Hosts before version 0.7 would ignore that field.
    */
   checkImport: operation<ImportPage, true | undefined>({ role: "admin", parse: fields(importPageOf) }),
   /**
@@ -818,9 +848,9 @@ export const OPERATIONS = {
     })),
   }),
   /**
-   * Stores rows in advance for an object that an import writes later. `part` counts from 0. If `rowVersion` is given,
-   * the host checks that rows may have this version, and a call without rows then resolves to true. Hosts before
-   * version 0.4 ignore both `rowVersion` and the versions of rows.
+   * Stores rows in advance. The import writes the object that they belong to later. `part` counts from 0. If
+   * `rowVersion` is given, the host checks that rows may have this version, and a call without rows then resolves to
+   * true. Hosts before version 0.4 ignore both `rowVersion` and the versions of rows.
    */
   stage: operation<
     Omit<FollowedCollection, "key"> &
@@ -847,9 +877,9 @@ export const OPERATIONS = {
   /**
    * Adds a page of timers to an object that an import has written. Without `key`, it only validates the timers.
    *
-   * `missingPages` is the number of pages that follow this page. If it is given, the timers are added as suspended, and
-   * only under two conditions: the object's timers are suspended, and this is the next page that the object expects.
-   * Otherwise the page is ignored.
+   * `missingPages` is the number of pages that follow this page. If `missingPages` is given, the page is accepted only
+   * under two conditions: the object's timers are suspended, and this is the next page that the object expects. The new
+   * timers are then suspended too. If either condition fails, the page is ignored.
    */
   setTimers: operation<
     {
@@ -872,7 +902,7 @@ export const OPERATIONS = {
 
   /**
    * Sets the size limit of the change log, and resolves to that limit. 0 turns the log off. Hosts before version 0.7
-   * lack this operation and `changes`.
+   * lack both this operation and the operation `changes`.
    */
   changeLog: operation<number | true, number>({ role: "admin", parse: parseBound }),
   /**
@@ -892,8 +922,9 @@ export const OPERATIONS = {
   }),
 
   /**
-   * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this. A new `hold`
-   * ends any other active one, whose `release` then resolves to false. It is unrelated to an operator's `shard hold`.
+   * Makes the shard refuse message deliveries until `release`, or for about `forMs`. Backups use this operation. A new
+   * `hold` ends any other active hold, and the `release` of that earlier hold then resolves to false. This operation is
+   * unrelated to an operator's `shard hold`.
    */
   hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
   /** Ends a `hold`. Resolves to true if the hold was in force without interruption until now. */
@@ -903,7 +934,8 @@ export const OPERATIONS = {
 
   /**
    * `freeze`, `thaw` and `retire` are the three steps of a split (split.ts). `freeze` makes all calls of the shard's
-   * objects wait. Repeat it until it returns a nonzero `sealedIndex`, from which on the shard's data no longer changes.
+   * objects wait. Repeat `freeze` until it returns a nonzero `sealedIndex`. The shard's data does not change after that
+   * log index.
    */
   freeze: operation<SplitStepRequest, FreezeResult>({
     role: "admin",
@@ -912,8 +944,8 @@ export const OPERATIONS = {
     parse: fields(parseSplitStepRequest),
   }),
   /**
-   * Lets a shard serve calls: a new shard of a split, or the original shard if the split was aborted. A `freeze`
-   * for the same split that arrives later does nothing.
+   * Lets a shard serve calls: a new shard of a split, or the original shard if the split was aborted. If a `freeze` for
+   * the same split arrives after the `thaw`, the `freeze` does nothing.
    */
   thaw: operation<SplitStepRequest, undefined>({ role: "admin", level: 4, parse: fields(parseSplitStepRequest) }),
   /**
@@ -975,7 +1007,7 @@ function text(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 
-/** Returns the value if it is a string, and otherwise "", which is not the name of anything. */
+/** Returns the value if it is a string, and otherwise "". Nothing has the name "". */
 function nameOf(value: unknown): string {
   return text(value) ?? "";
 }

@@ -1,16 +1,17 @@
 /**
  * Types that let the compiler check a definition's references to its own commands and effects, without any annotation.
  *
- * TypeScript fixes a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
- * context of the first command would therefore fix the commands and effects before they are inferred. But the
- * constraint of a type parameter is evaluated lazily. So each command here is a generic function, and the types of
- * `start`, `cancel`, `schedule` and `ask` in its context are type parameters. Their constraints are evaluated when the
- * body is checked, after the inference.
+ * TypeScript fixes (stops inferring) a type parameter of `defineObject` as soon as that type parameter appears in the
+ * type of a function's parameter. The context of the first command would therefore fix the commands and effects before
+ * they are inferred. But the constraint of a type parameter is evaluated lazily. So each command here is a generic
+ * function, and the types of `start`, `cancel`, `schedule` and `ask` in its context are type parameters. Their
+ * constraints are evaluated when the body is checked, after the inference.
  *
  * A `return` expression, however, is checked during the inference. If it calls one of those four functions, the type
- * parameter `Own` of `defineObject` becomes `unknown`, and only names are checked, not arguments. The same happens to
- * `ForDone` if an effect's `done` destructures or returns its result, which then needs an annotation. That is why
- * `defineObject` infers the same parts into several type parameters: the types that callers see are never degraded.
+ * parameter `Own` of `defineObject` becomes `unknown`, and only names are checked, not arguments. Likewise, the type
+ * parameter `ForDone` becomes `unknown` if an effect's `done` destructures or returns its `result` parameter. That
+ * parameter then needs a type annotation. That is why `defineObject` infers the same parts into several type
+ * parameters: the types that callers see are never degraded.
  */
 import type {
   AnswerOf,
@@ -34,8 +35,8 @@ import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
 
 /**
- * The return type that is required of a method that returns a promise. No promise matches it, so the compiler's error
- * message ends with this explanation.
+ * If a method returns a promise, this string becomes its required return type. No promise matches the string, so the
+ * compiler's error message ends with this explanation.
  */
 export type NotAsync = "a command or query must not be async: do asynchronous work in an effect";
 
@@ -108,10 +109,10 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 ) => void;
 
 /**
- * The part of a command's context that makes it assignable to `CommandContext`. With it, a command can pass its context
- * to a helper function, and TypeScript need not evaluate any of the type parameters. Evaluating them would fix them
- * (end their inference) too early. The `start`, `cancel`, `schedule` and `ask` declared here accept no call;
- * `OwnContext` adds the usable signatures.
+ * The part of a command's context that makes it assignable to `CommandContext`. This part lets a command pass its
+ * context to a helper function without making TypeScript evaluate any of the type parameters. An evaluation would fix
+ * the type parameters (end their inference) too early. The `start`, `cancel`, `schedule` and `ask` declared here accept
+ * no call; `OwnContext` adds the usable signatures.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   readonly from: number;
@@ -130,8 +131,8 @@ interface HelperContext<State, Collections> extends CommandContext<State, Collec
 /**
  * Hides `OwnParts` during one phase of type inference: while TypeScript infers from the functions that it has already
  * visited. Inferring from `OwnParts` in that phase would make the type parameters of those functions circular. The type
- * parameter `Flag` detects the phase. During it, TypeScript substitutes `Flag`'s constraint, `number`, which selects
- * `Hidden`. At other times `Flag` has its default, 1, which selects `unknown`.
+ * parameter `Flag` detects the phase. During that phase, TypeScript replaces `Flag` with its constraint, `number`,
+ * which selects `Hidden`. At other times `Flag` has its default, 1, which selects `unknown`.
  */
 export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
@@ -152,7 +153,7 @@ type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: r
 type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
   readonly start: S;
-  /** Aborts the unfinished effects of this name. Their `failed` gets the code "canceled". */
+  /** Aborts the unfinished effects of this name. Their `failed` handler gets the code "canceled". */
   readonly cancel: C;
   /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */
   readonly schedule: T;
@@ -169,7 +170,7 @@ interface WithId {
 }
 
 interface WithFrom {
-  /** The version of the type that started the effect. */
+  /** The version that the object type had when the effect was started. */
   readonly from: number;
 }
 

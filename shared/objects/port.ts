@@ -7,8 +7,8 @@ import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
 
 /**
- * A function that runs a query by calling `find`, and counts the answer against the memory limit. Rejects with
- * DL_ERR_SYSTEM_BUSY if there is no memory for the answer.
+ * A function that runs a query by calling the callback `find`, and counts the answer against the memory limit. Rejects
+ * with DL_ERR_SYSTEM_BUSY if there is no memory for the answer.
  */
 export type MemoryLimitedQuery = <T>(find: () => T | Promise<T>) => Promise<T>;
 
@@ -27,11 +27,14 @@ export interface CallId {
   /** The command's sequence number, which rises with each command of the client, from 1. */
   readonly number: number;
   /**
-   * The deadline after which no attempt is accepted, in milliseconds since 1970 on the host's clock. The client sets it
-   * at the first attempt, at most five minutes ahead, and repeats it unchanged.
+   * The deadline after which no attempt is accepted, in milliseconds since 1970 on the host's clock. The client sets
+   * the deadline at the first attempt, at most five minutes ahead, and sends the same value with each retry.
    */
   readonly latestMs: number;
-  /** The client has received the answers to all its commands up to this number, and never repeats them. 0 if none. */
+  /**
+   * The client has received the answers to all its commands up to this sequence number, and never repeats those
+   * commands. 0 if no command is confirmed.
+   */
   readonly confirmed: number;
   /**
    * Another client id under which this command may have been sent. An answer that is stored under that id also counts
@@ -59,13 +62,13 @@ export interface ObjectCall {
   /** If true, the call is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean | undefined;
   /**
-   * Only for a type with the prefix `BROWSER_TYPE_PREFIX`. True if the web server's own code makes the call, and not a
-   * browser, so that the call needs no schemas and no `authorize`. @internal
+   * Applies only if `type` has the prefix `BROWSER_TYPE_PREFIX`. True if the call comes from the web server's own code
+   * instead of from a browser. Such a call needs no schemas and no `authorize`. @internal
    */
   readonly isFromServer?: boolean | undefined;
 }
 
-/** The answer to a call. Every state change that it depends on is committed. */
+/** The answer to a call. The answer depends only on state changes that are committed. */
 export interface ObjectAnswer {
   /** The encoded return value, or the encoded data of the refusal. */
   readonly value: Uint8Array;
@@ -94,7 +97,10 @@ export interface CallBatch extends BatchResultSink {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
-  /** Fails all calls of the batch, more cheaply than calling `fail` for each. None of them may have a result yet. */
+  /**
+   * Fails all calls of the batch, more cheaply than calling `fail` for each. Use it only while no call of the batch has
+   * a result.
+   */
   failAll?(error: unknown): void;
   /**
    * Runs `find` for each query, and completes the query with what `find` returns or throws. If there is no memory for
@@ -116,8 +122,8 @@ export interface ObjectListing {
 }
 
 /**
- * A property key that marks a state machine as that of an object shard, so that code can recognize it without importing
- * the objects implementation.
+ * A property key that marks the state machine of an object shard. With this key, code can recognize such a state
+ * machine without importing the objects implementation.
  */
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
@@ -134,19 +140,20 @@ export interface ObjectWatchOptions extends ObjectCallOptions {
   /** If true, the watch is refused unless the object type has an `authorize` function. */
   readonly needsAuthorize?: boolean;
   /**
-   * Receives the caller's name that the query states, and returns the name to use instead. Default: the name in the
-   * query is used.
+   * Receives the caller name from the query, and returns the name to use instead. Default: the name in the query is
+   * used.
    */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }
 
 /**
- * Calls of the objects whose shards have a replica on one host. The methods reject with an OpError.
+ * One host's interface for calling objects. It covers the shards that have a replica on that host. The methods reject
+ * with an OpError.
  *
  * A command must reach the host that runs the commands of the shard, usually its leader, and is refused with
- * DL_ERR_NOT_LEADER elsewhere. Every host with a replica answers queries and listings. An exception of the
- * application, other than a `Refusal`, is DL_ERR_COMMAND_FAILED. After an outcome `unknown`, repeat the call with
- * the same id.
+ * DL_ERR_NOT_LEADER elsewhere. Every host with a replica answers queries and listings. If the application throws
+ * anything other than a `Refusal`, the call fails with DL_ERR_COMMAND_FAILED. After an outcome `unknown`, repeat the
+ * call with the same id.
  */
 export interface ObjectCalls {
   /** Runs a command or query. Resolves even if the application refused it (`refusal`). */
@@ -162,8 +169,8 @@ export const OPERATION_TYPE = "";
 
 /**
  * The prefix of the object type in a call or watch that a web server makes on behalf of a user. The sender needs the
- * role `web`, and states the caller's name. No type name contains this character, so hosts of version 0.2, which do not
- * know the prefix, refuse such a call.
+ * role `web`, and states the caller's name. Hosts of version 0.2 do not know the prefix. They refuse such a call,
+ * because no type name contains this character.
  */
 export const BROWSER_TYPE_PREFIX = "@";
 

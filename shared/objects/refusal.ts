@@ -67,8 +67,8 @@ Object.defineProperty(Refusal, Symbol.hasInstance, {
 });
 
 /**
- * True if the error is a `Refusal`, and has `code` if that is given. It also recognizes refusals of other copies of the
- * package.
+ * True if the error is a `Refusal`. If `code` is given, the error must also have that code. Refusals from other copies
+ * of the package are recognized too.
  */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
   if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
@@ -77,9 +77,9 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
 }
 
 /**
- * Returns the code and data of the refusal that the application intended; undefined for other errors. This also works
- * if the code was invalid, so that `new Refusal` threw a TypeError instead. Effects often take the code from a
- * provider's response, so it may be a long string, a number, or missing.
+ * Returns the code and data of the refusal that the application intended; undefined for other errors. The function also
+ * accepts the TypeError that `new Refusal` throws for an invalid code. Effects often take the code from a provider's
+ * response, so the code may be a long string, a number, or missing.
  */
 export function intendedRefusal(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
   if (!isError(error)) return undefined;

@@ -8,7 +8,8 @@ const GIVE_UP = Symbol.for("drumline.giveUp");
 
 /**
  * Thrown by the `run` of an effect when the external service has specified the delay before the next attempt. The
- * attempt counts as failed. The next one begins no sooner than `ms` from now, whatever `retry` says.
+ * attempt counts as failed. The next attempt begins no sooner than `ms` from now, regardless of the effect's `retry`
+ * option.
  *
  * @example
  * ```ts
@@ -36,8 +37,9 @@ export class RetryAfter extends Error {
 }
 
 /**
- * Thrown by the `run` of an effect when no further attempt can help. `failed` runs immediately, with the outcome
- * "unknown", the code "gave-up" and the reason as its message. If nothing can have happened, throw a `Refusal` instead.
+ * Thrown by the `run` of an effect when no further attempt can help. `failed` runs immediately. Its error has the
+ * outcome "unknown", the code "gave-up", and the reason as its message. If it is certain that the effect did not
+ * happen, throw a `Refusal` instead.
  *
  * @example
  * ```ts

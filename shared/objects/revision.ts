@@ -12,7 +12,9 @@ export function revisionText(index: number, checksum: number): string {
   return `${index}-${hex32(checksum)}`;
 }
 
-/** True for an imported record with `ifRevision`, which replaces its object only if the object has that revision. */
+/**
+ * True if an imported record has `ifRevision`. Such a record replaces its object only if the object has that revision.
+ */
 export function hasIfRevision(record: unknown): boolean {
   return isPlain(record) && record["ifRevision"] !== undefined;
 }

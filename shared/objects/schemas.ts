@@ -1,6 +1,6 @@
 /**
- * Checks the arguments of commands and queries. A schema is `Number`, `String`, `Boolean`, or one of a library that
- * implements Standard Schema, such as zod, valibot or arktype.
+ * Checks the arguments of commands and queries. A schema is `Number`, `String`, `Boolean`, or a schema from a library
+ * that implements Standard Schema, such as zod, valibot or arktype.
  */
 
 import { types } from "node:util";
@@ -49,8 +49,8 @@ export type WithOptional<Args extends unknown[]> = Args extends [...infer First,
   : Args;
 
 /**
- * Thrown for arguments that do not match their schemas. The message may be shown to the caller, but `cause`, which is
- * an exception thrown by a schema, may not.
+ * Thrown for arguments that do not match their schemas. The message may be shown to the caller. `cause` is an exception
+ * thrown by a schema, and must not be shown to the caller.
  */
 export class WrongArguments extends Error {}
 

@@ -13,8 +13,8 @@ export interface SplitStepRequest {
 }
 
 /**
- * One of the two new shards of a split. It gets the original shard's slots (keys are hashed to slots) from `firstSlot`
- * up to the `firstSlot` of the next child.
+ * One of the two new shards of a split. Keys are hashed to slots, and this child gets the original shard's slots from
+ * its own `firstSlot` up to the `firstSlot` of the next child.
  */
 export interface ChildShard {
   readonly shardId: ShardId;
@@ -30,8 +30,8 @@ export interface RetireStepRequest extends SplitStepRequest {
 /** The result of the shard operation `freeze`. */
 export interface FreezeResult {
   /**
-   * The log index from which on the shard's data no longer changes, and at which the two new shards begin. It is 0
-   * unless the split with the requested id has brought the shard to the phase "sealed" or "retired".
+   * The shard's data does not change after this log index, and the two new shards begin at it. The index is nonzero
+   * only if the split with the requested id has brought the shard to the phase "sealed" or "retired".
    */
   readonly sealedIndex: number;
 }
@@ -41,7 +41,7 @@ export interface FreezeResult {
  * before a split. A claim records that a host is running the attempt.
  */
 export interface InheritedAttempts {
-  /** False if a shard that should get the claims and results is frozen by a split. They must then be sent again. */
+  /** False if the claims and results must be sent again, because a shard that should get them is frozen by a split. */
   readonly isApplied: boolean;
   /** The task ids of the effects whose claims are still valid. */
   readonly running: readonly number[];

@@ -102,7 +102,7 @@ function classLoss(
 /**
  * Returns what would be lost if this Date were encoded. Fake timers replace the global Date class by a subclass, whose
  * instances must count as plain Dates, even after the fake timers are removed. The fake dates of Sinon, Jest and Vitest
- * are recognized by a non-enumerable property `constructor` that refers to the real class.
+ * are recognized by a non-enumerable property `constructor` that refers to the real Date class.
  */
 function dateLoss(date: Date): EncodingLoss | undefined {
   const own = Object.getOwnPropertyDescriptor(date, "constructor");
@@ -116,7 +116,8 @@ function dateLoss(date: Date): EncodingLoss | undefined {
 
 function propertyLoss(value: object, isArray: boolean): EncodingLoss | undefined {
   const names = Object.getOwnPropertyNames(value);
-  // The keys of an array are its indexes, then "length", then all others. So any other last key is an extra property.
+  // The keys of an array are its indexes, then "length", then all others. So if the last key is not "length", it is an
+  // extra property.
   if (isArray && names.at(-1) !== "length") return extra(names.at(-1), "an array");
   if (isArray) names.pop();
   for (const key of names) {
