@@ -1,6 +1,6 @@
 /**
- * Assertions, which are always enabled. A failed assertion is a bug in Drumline. Invalid input must not cause one: it
- * is validated and answered with an OpError.
+ * Assertions, which are always enabled. A failed assertion is a bug in Drumline. Invalid input must not make an
+ * assertion fail. Instead, input is validated, and invalid input is answered with an OpError.
  */
 export class AssertionError extends Error {
   override readonly name = "AssertionError";
@@ -10,7 +10,7 @@ export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AssertionError(message);
 }
 
-/** Returns a value that an invariant of the caller guarantees to exist. */
+/** Asserts that `value` is defined, and returns it. Use it where an invariant guarantees that the value exists. */
 export function defined<T>(value: T | undefined, message: string): T {
   if (value === undefined) throw new AssertionError(message);
   return value;

@@ -14,7 +14,7 @@ import type { ApiNetwork, CallsDuplex } from "./port.js";
 
 /** TLS for connections to the servers of a deployment. */
 export interface ClientTls extends ClientCertificateFiles {
-  /** Requires the server's certificate to contain the name or address that is called. Default true. */
+  /** Requires the server's certificate to contain the name or address to which the client connects. Default true. */
   readonly checkHostName?: boolean;
 }
 
@@ -43,7 +43,8 @@ export interface OwnHost {
 
 /**
  * A placeholder that is sent as the TLS server name when connecting to an IP address, because TLS does not allow an
- * address there. Its value does not matter: `checkHostName` compares the certificate with the real address.
+ * address there. The placeholder's value does not matter: `checkHostName` compares the certificate with the real
+ * address.
  */
 const NO_NAME = "address.invalid";
 
@@ -55,8 +56,9 @@ function isAccess(access: ClientAccess | Access): access is Access {
 }
 
 /**
- * Returns the clock, timers and random source for a client: simulated if `access` belongs to a simulation, and
- * otherwise real. This is not a method of Access, because `access` may come from an older copy of this package.
+ * Returns the clock, timers and random source for a client: simulated ones if `access` belongs to a simulation, and
+ * real ones otherwise. This function is not a method of Access, because `access` may come from an older copy of this
+ * package.
  */
 export function clientEnvOf(access: Access): ClientEnv {
   return access.network?.env ?? REAL_CLIENT_ENV;

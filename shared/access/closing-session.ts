@@ -1,7 +1,7 @@
-/** Lets the open calls of a connection finish after either side has announced that it accepts no new ones. */
+/** Lets the open calls of a connection finish after either side has announced that it accepts no new calls. */
 import type { Http2Session } from "node:http2";
 
-/** The part of a session that the keepalive of grpc-js uses. */
+/** The part of an HTTP/2 session that grpc-js uses for its keepalive pings. */
 export interface PingableSession {
   ping(done: (error: Error | null) => void): boolean;
 }

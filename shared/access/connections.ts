@@ -1,6 +1,7 @@
 /**
  * The open TLS connections of a server, with the certificate of each. TLS checks a certificate only in the handshake,
- * and a resumed session skips even that, so the server must notice by itself when one expires or its CA is removed.
+ * and a resumed session skips even that check. So the server must notice by itself when a certificate expires or its CA
+ * is removed.
  *
  * Invariant: a connection is judged by its own certificate only.
  */
@@ -21,7 +22,7 @@ const INTERMEDIATES_MAX = 256;
 export interface Connection {
   /** The client's certificate. Undefined if the client has not presented one. */
   readonly certificate: PeerCertificate | undefined;
-  /** False if the handshake has refused the certificate, or its CA was removed since. */
+  /** True if the handshake has accepted the certificate, and the certificate's CA has not been removed since. */
   isTrusted: boolean;
   /** True if the client sends a token. A token takes precedence, so the certificate then does not matter. */
   usesToken: boolean;
@@ -65,7 +66,10 @@ export class Connections<Key extends { once(event: "close", listener: () => void
     return this.#open.get(key);
   }
 
-  /** Stops trusting certificates that chain to no CA of `material`. Returns the connections that relied on them. */
+  /**
+   * Stops trusting each certificate whose chain does not lead to a CA in `material`. Returns the connections that
+   * relied on those certificates.
+   */
   distrust(material: TlsMaterial): Key[] {
     const lost: Key[] = [];
     const known = [...this.#intermediates.values()];

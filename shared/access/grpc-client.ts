@@ -1,16 +1,16 @@
 /**
- * The gRPC client of one address, which opens its sockets itself so that it can time them out and destroy them. Left
- * alone, grpc-js never abandons a connection attempt that gets no answer, even when the channel is closed. A vanished
- * machine would then keep a finished program alive for two minutes, and a machine that freezes in the TLS handshake
- * would keep it alive forever. After a long outage, the kernel would also retry only once a minute.
+ * The gRPC client for one address. The client opens its sockets itself, so that it can time them out and destroy them.
+ * On its own, grpc-js never abandons a connection attempt that gets no answer, even when the channel is closed. A
+ * vanished machine would then keep a finished program alive for two minutes, and a machine that freezes in the TLS
+ * handshake would keep the program alive forever. After a long outage, the kernel would also retry only once a minute.
  *
- * The sockets also show whether bytes move while no message is complete, which distinguishes a slow link from a dead
- * one.
+ * The sockets also show whether bytes are being transferred, even before a whole message has arrived. This
+ * distinguishes a slow link from a dead link.
  *
  * When the client's certificate is replaced, later calls get a new connection, which presents the new certificate.
  *
  * This file uses members of grpc-js and of Node's sockets that have no public type. `package.json` pins the version of
- * grpc-js, and `grpc-client.integration.test.ts` fails if they change.
+ * grpc-js, and `grpc-client.integration.test.ts` fails if these members change.
  */
 import type { ClientHttp2Session } from "node:http2";
 import { connect, type NetConnectOpts, type Socket } from "node:net";
@@ -33,8 +33,8 @@ const CONNECT_MS = 10_000;
 /** A channel that cannot connect stops trying after it has not been used for this long. See `idleWhenUnused`. */
 const UNUSED_MS = 3_000;
 /**
- * Fewer bytes than this between two polls do not count as traffic, because they may be just the pings and settings
- * frames of a proxy whose host is dead.
+ * The minimum number of bytes between two polls that counts as traffic. A smaller amount may be just the pings and
+ * settings frames of a proxy whose host is dead.
  */
 const MOVED_BYTES_MIN = 1024;
 /** How often the socket counters are polled while a keepalive waits for its answer. */
@@ -111,7 +111,7 @@ export class GrpcClient extends Client {
 
   /**
    * From now on, a channel that cannot connect stops dialling when nobody uses it, and the next call connects again.
-   * Otherwise grpc-js would dial a host that has left the deployment twice a second.
+   * Without this, grpc-js would keep dialling twice a second, even if the host has left the deployment.
    */
   idleWhenUnused(): void {
     const [channel, internal] = [this.getChannel(), this.#internal];

@@ -1,6 +1,7 @@
 /**
- * Warns about options of a client that have no effect. It does not refuse them, because callers may pass an object that
- * has other fields besides the options. Clients have no logger, so the warnings go to `process.emitWarning`.
+ * Warns when a client is given options that have no effect. Such options are not refused, because callers may pass an
+ * object that has other fields besides the options. Clients have no logger, so the warnings go to
+ * `process.emitWarning`.
  */
 import { ignoredOptionWarning, type OptionNames, unknownFields } from "../input/option-names.js";
 

@@ -1,4 +1,4 @@
-/** The warning that `drumline status` shows for a gRPC port that admits more callers than its operator may expect. */
+/** A gRPC port may admit more callers than its operator expects. `drumline status` then shows this file's warning. */
 import { isLoopback, isSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { Guard } from "./server.js";
 

@@ -1,7 +1,7 @@
 /**
- * The interface through which a client uses the network. It lies below the call stream, the gRPC stream that carries
- * many calls to one host. So a simulator that replaces this layer still runs the client's real queue and retries, and
- * the host's real flow control and admission control.
+ * The interface through which a client uses the network. This layer lies below the call stream, which is the gRPC
+ * stream that carries many calls to one host. So a simulator that replaces this layer still runs the client's real
+ * queue and retries, and the host's real flow control and admission control.
  *
  * The gRPC channel and the simulated channel both pass the contract tests in `port.test.ts`.
  */
@@ -43,7 +43,10 @@ export interface HostChannel {
     options: Omit<CallOptions, "timeoutMs">,
   ): AsyncGenerator<Reply>;
   openCalls(metadata: Metadata): CallsDuplex;
-  /** Returns a function that reports whether a substantial amount of data was transferred since its previous call. */
+  /**
+   * Returns a function that reports whether a substantial amount of data was transferred since that function was last
+   * called.
+   */
   watchTraffic(): () => boolean;
   /** True if the host's process still exists, even if it is frozen: its kernel accepts a connection. Never rejects. */
   probe(timeoutMs: number): Promise<boolean>;
@@ -57,6 +60,9 @@ export interface HostChannel {
 export interface ApiNetwork {
   readonly env: ClientEnv;
   open(address: string): HostChannel;
-  /** Serves handlers in the format of grpc-js, by method name. Returns the function that stops serving. */
+  /**
+   * Starts serving `handlers`, which maps method names to handlers in the format of grpc-js. Returns the function that
+   * stops serving.
+   */
   listen(address: string, handlers: UntypedServiceImplementation): () => void;
 }

@@ -1,16 +1,16 @@
 /**
  * Access control of gRPC and HTTP. A server with a certificate only accepts TLS. It identifies each caller by
  * certificate or token (`authorization: Bearer …`). Each service has a table of the role that each method needs. A
- * caller without that role is refused before the message is read. The handshake requests certificates without requiring
- * them, because a failed handshake would not tell the caller what is missing.
+ * caller without that role is refused before the message is read. The handshake asks for a client certificate but does
+ * not require one, because a failed handshake would not tell the caller what is missing.
  *
- * Invariant: a change of one caller's credentials (a certificate expires, a CA or token is removed, a token gets
- * another role) takes effect on that caller's open connections, and affects no other caller. Callers are checked at
- * each call, open streams are checked regularly, and a connection is closed when its certificate needs a new handshake.
- * Clients with valid certificates reconnect automatically.
+ * Invariant: a change of one caller's credentials takes effect on that caller's open connections, and affects no other
+ * caller. Credentials change when a certificate expires, a CA or token is removed, or a token gets another role.
+ * Callers are checked at each call, open streams are checked regularly, and a connection is closed when its certificate
+ * needs a new handshake. Clients with valid certificates reconnect automatically.
  *
- * grpc-js has no public way to close one connection, so this file uses two of its members that have no public type.
- * `package.json` pins the version, and `revoked-access.integration.test.ts` fails if they change.
+ * grpc-js has no public way to close one connection, so this file uses two members of grpc-js that have no public type.
+ * `package.json` pins the version of grpc-js, and `revoked-access.integration.test.ts` fails if these members change.
  */
 import type { IncomingMessage } from "node:http";
 import type { Http2Server, Http2Session, ServerHttp2Stream } from "node:http2";
@@ -65,15 +65,15 @@ export interface GuardOptions {
  */
 export const CALLER_KEY = "drumline-caller";
 /**
- * Metadata key with the role of the caller. The server sets none for hosts and masters, because they may make all
- * calls. A host that forwards a call or watch of an object passes on the role of the original caller.
+ * Metadata key with the role of the caller. The server does not set this key for hosts and masters, because they may
+ * make all calls. When a host forwards a call or a watch of an object, it passes on the role of the original caller.
  */
 const ROLE_KEY = "drumline-role";
 
 /**
- * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. A handler uses it if certain arguments need
- * a higher role than the method itself. On a master, it works only if the caller is connected to that master, because a
- * master that forwards a call does not pass on the caller's role.
+ * Throws DL_ERR_PERMISSION_DENIED unless the caller has the role `needed`. A handler uses this function if certain
+ * arguments need a higher role than the method itself. On a master, the check works only if the caller is connected to
+ * that master, because a master that forwards a call does not pass on the caller's role.
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);
@@ -120,8 +120,9 @@ export class Guard {
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
   readonly #mayLog: (kind: string) => boolean;
-  /** The open gRPC connections (`#sessions`) and the open HTTPS connections (`#sockets`). */
+  /** The open gRPC connections. */
   readonly #sessions: Connections<Http2Session>;
+  /** The open HTTPS connections. */
   readonly #sockets: Connections<Socket>;
   #material: TlsMaterial;
 
@@ -164,7 +165,7 @@ export class Guard {
   }
 
   /**
-   * Starts tracking the connections of a gRPC server. It must be called once the server is bound. `_address` is unused,
+   * Starts tracking the connections of a gRPC server. Call this method after the server is bound. `_address` is unused,
    * but the parameter list is part of the public type, and must not change.
    */
   serves(server: Pick<Server, "drain">, _address: string): void {
@@ -212,8 +213,8 @@ export class Guard {
   }
 
   /**
-   * Handles changed certificate files. If a CA was removed, its clients must do a new handshake, which cannot resume an
-   * earlier TLS session.
+   * Handles changed certificate files. If a CA was removed, the clients with certificates from that CA must do a new
+   * handshake. That handshake cannot resume an earlier TLS session.
    */
   #onRenewal(material: TlsMaterial): void {
     const before = this.#material;

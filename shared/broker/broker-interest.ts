@@ -1,5 +1,6 @@
 /**
- * Finds the subscriptions that match a subject. They are in a trie of subject tokens, with the wildcards `*` and `>`.
+ * Finds the subscriptions that match a subject. The subscriptions are stored in a trie of subject tokens, with the
+ * wildcards `*` and `>`.
  *
  * Invariants: a cached match always equals the result of the trie, so every change clears the cache. The cache has a
  * maximum size. Empty branches are removed, so the memory use follows the number of subscriptions.

@@ -1,8 +1,8 @@
 /**
  * Collects the output for one client of the embedded broker, so that many messages need few writes.
  *
- * Small payloads are copied, because a view would keep the whole received chunk in memory. Large ones are not copied.
- * `pendingBytes` is the size of everything that the kernel has not accepted yet; the session limits it.
+ * Small payloads are copied, because a view would keep the whole received chunk in memory. Large payloads are not
+ * copied. `pendingBytes` is the size of everything that the kernel has not accepted yet. The session limits that size.
  */
 import { Buffer } from "node:buffer";
 import type { Socket } from "node:net";
@@ -29,7 +29,7 @@ export class ClientOutput {
     return this.#gatheredBytes + this.#socket.writableLength;
   }
 
-  /** Adds a line and optionally a payload. Both get a line end. */
+  /** Adds a line and optionally a payload. Each of them is followed by CRLF. */
   add(line: string, payload?: Uint8Array): void {
     this.#text(line);
     this.#text(CRLF);

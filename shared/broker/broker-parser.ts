@@ -2,8 +2,9 @@
  * Parses the commands of a NATS client from the chunks that its socket receives.
  *
  * Invariants: the data kept between chunks is limited by `controlLineBytesMax` for an incomplete line, and by
- * `payloadBytesMax` for an incomplete payload. A payload within a single chunk is a view into it, others are copied
- * once. Invalid input throws ProtocolViolation and nothing else; the parser must not be used afterwards.
+ * `payloadBytesMax` for an incomplete payload. A payload that lies within a single chunk is a view into that chunk.
+ * Other payloads are copied once. Invalid input throws ProtocolViolation and nothing else; the parser must not be used
+ * afterwards.
  */
 import { Buffer } from "node:buffer";
 
@@ -57,8 +58,9 @@ export class CommandParser {
   /** Beginning of an incomplete line. */
   #line: Buffer = EMPTY;
   #announced: Announced | undefined;
-  /** Buffer for a payload that spans several chunks, and number of received bytes. */
+  /** Buffer for a payload that spans several chunks. */
   #gathered: Buffer = EMPTY;
+  /** Number of bytes that have been received into `#gathered`. */
   #gatheredBytes = 0;
 
   constructor(limits: ParserLimits, sink: CommandSink) {

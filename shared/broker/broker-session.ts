@@ -2,7 +2,7 @@
  * A client connection of the embedded broker, with its options, subscriptions and output.
  *
  * Invariants: invalid input closes only the connection that it came from. A client that does not read its messages is
- * disconnected at `pendingBytesMax`. A session that has ended has no subscriptions.
+ * disconnected when its pending output exceeds `pendingBytesMax`. A session that has ended has no subscriptions.
  */
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../env/env.js";
@@ -37,7 +37,10 @@ export interface BrokerSubscription {
   active: boolean;
 }
 
-/** Options in the CONNECT message. Unknown ones are ignored, because clients send many, depending on their version. */
+/**
+ * Options in the CONNECT message. Unknown options are ignored, because clients send many options, which vary with the
+ * client's version.
+ */
 export interface ConnectOptions {
   readonly verbose: boolean;
   readonly pedantic: boolean;
@@ -70,7 +73,10 @@ export interface BrokerSessionContext {
 const NO_RESPONDERS = new TextEncoder().encode("NATS/1.0 503\r\n\r\n");
 const LINGER_MS = 1000;
 
-/** One client connection of the embedded NATS broker. It runs the client's commands, and delivers messages to it. */
+/**
+ * One client connection of the embedded NATS broker. It runs the client's commands, and delivers messages to the
+ * client.
+ */
 export class BrokerSession implements CommandSink {
   readonly id: number;
   readonly #owner: BrokerSessionContext;

@@ -35,7 +35,7 @@ export interface EmbeddedBrokerOptions {
   readonly token?: string;
   /** Maximum size of a payload with its headers, in bytes. Default 1 MiB. */
   readonly maxPayload?: number;
-  /** Bytes that may wait for one client. Above it the client is disconnected. Default 64 MiB. */
+  /** Maximum number of unsent bytes for one client. A client that exceeds it is disconnected. Default 64 MiB. */
   readonly maxPending?: number;
   readonly maxConnections?: number;
   /** Maximum number of subscriptions per client. */
@@ -68,7 +68,7 @@ export interface EmbeddedBroker {
   close(): Promise<void>;
 }
 
-/** Version that is reported to clients, which enable features according to it. */
+/** The server version that is reported to clients. Clients use it to decide which features to enable. */
 const SERVER_VERSION = "2.9.0";
 const PINGS_OUT_MAX = 2;
 

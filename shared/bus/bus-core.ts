@@ -20,7 +20,7 @@ import type { Bus, BusMessage, BusStatus, BusSubscription, RequestOptions } from
 import { checkPattern, checkSubject, isSubject } from "./subjects.js";
 import { WaitTable } from "./wait-table.js";
 
-/** A connection to a broker. It is never used again after it was lost. */
+/** A connection to a broker. A connection that has been lost is never used again. */
 export interface BusLink {
   /** Maximum size of one message. */
   readonly frameBytesMax: number;

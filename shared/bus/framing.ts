@@ -101,8 +101,8 @@ export interface ReassemblerOptions {
 }
 
 /**
- * Reassembles payloads that were split into parts. Several subscriptions may receive the same parts, so they are
- * collected separately for each `stream`, a string that identifies a subscription and subject.
+ * Reassembles payloads that were split into parts. Several subscriptions may receive the same parts, so the parts are
+ * collected separately for each `stream`. A `stream` is a string that identifies a subscription and subject.
  */
 export class Reassembler {
   readonly #crc32: Crc32;
@@ -129,13 +129,14 @@ export class Reassembler {
   }
 
   /**
-   * Takes one frame and returns the payload when it is complete; it may be a view into the frame. Throws MalformedError
-   * if the frame is invalid or contradicts earlier parts. The message is then lost, and `onLost` is not called.
+   * Takes one frame and returns the payload once the payload is complete. The result may be a view into the frame.
+   * Throws MalformedError if the frame is invalid or contradicts earlier parts. The message is then lost, and `onLost`
+   * is not called.
    */
   accept(stream: string, frame: Uint8Array, nowMs: number): Uint8Array | undefined {
     const reader = new ByteReader(frame);
     const kind = reader.u8();
-    // Avoid `subarray`: it may return a Buffer, and a handler that calls `slice` on it would get no copy.
+    // Avoid `subarray`: it may return a Buffer, and a handler that calls `slice` on a Buffer gets no copy.
     if (kind === WHOLE) return new Uint8Array(frame.buffer, frame.byteOffset + 1, frame.length - 1);
     if (kind !== PART) throw new MalformedError(`bus frame of kind ${kind}, expected 1 or 2`);
     const id = `${reader.u32().toString(36)}.${reader.u32().toString(36)}`;
@@ -189,9 +190,7 @@ export class Reassembler {
     }
   }
 
-  /**
-   * Drops all incomplete payloads. It is called when the link is lost, because their missing parts will never arrive.
-   */
+  /** Drops all incomplete payloads. Called when the link is lost, because the missing parts will then never arrive. */
   clear(): void {
     const count = this.#partials.size;
     this.#partials.clear();

@@ -1,6 +1,7 @@
 /**
- * A bus without a broker, for a master and a host in one process. They share one instance. As with a broker, a message
- * arrives in a later turn of the event loop, in order, and also at the subscriptions of its sender.
+ * A bus without a broker, for a master and a host in one process. The master and the host share one instance of the
+ * bus. As with a broker, messages arrive in order, in a later turn of the event loop. A message is also delivered to
+ * the subscriptions of its own sender.
  */
 import { LIMITS } from "../limits.js";
 import { BusCore, type BusCoreOptions } from "./bus-core.js";

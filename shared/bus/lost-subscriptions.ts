@@ -1,6 +1,6 @@
 /**
- * Renews the subscriptions that a broker has ended on a connection that stays open, as NATS does when a reload of its
- * configuration denies them.
+ * A broker may end subscriptions while the connection stays open. NATS does so when its reloaded configuration denies
+ * those subscriptions. This file renews such subscriptions.
  *
  * Invariants: a subscription counts as lost until the broker has handled a new attempt without refusing it, so a broker
  * that keeps refusing never makes the bus look healthy. Attempts continue for as long as any subscription is lost.
@@ -27,7 +27,7 @@ export class LostSubscriptions {
   readonly #options: LostSubscriptionsOptions;
   /** The subject pattern of each lost subscription, by subscription id. */
   readonly #lost = new Map<number, string>();
-  /** The ids of the subscriptions in the latest attempt to resubscribe that the broker has not refused so far. */
+  /** The subscription ids in the latest attempt to resubscribe. An id is removed when the broker refuses it. */
   #attempt = new Set<number>();
   #failures = 0;
   #timer: TimerHandle | undefined;
