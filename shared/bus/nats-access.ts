@@ -1,4 +1,7 @@
-/** Creates a NATS connection from the settings of a CLI command or an embedded host, and checks the files they name. */
+/**
+ * Creates a NATS connection from the settings of a CLI command or an embedded host, and checks the files that those
+ * settings name.
+ */
 import { readFileSync } from "node:fs";
 import { errorText, OpError } from "../errors.js";
 import { decodeText } from "../input/input-text.js";
@@ -18,8 +21,8 @@ export interface NatsAccess {
   /** Path of a file with an nkey seed. It is read again for each connection. Default: none. */
   readonly natsNkey?: string | undefined;
   /**
-   * Path of the CA certificate of the NATS servers. It enables TLS. If a server asks for a client certificate, it gets
-   * the certificate in `mutualTls`. Default: none.
+   * Path of the CA certificate of the NATS servers. Setting this option enables TLS. If a server asks for a client
+   * certificate, this process presents the certificate from `mutualTls`. Default: none.
    */
   readonly natsCa?: string | undefined;
   /** Prefix of the reply subjects. `_INBOX.NAME` keeps replies private from other NATS users. Default `_INBOX`. */
@@ -29,8 +32,9 @@ export interface NatsAccess {
 }
 
 interface NatsSettings extends NatsAccess {
-  /** The certificate of this process, and its key. */
+  /** The certificate of this process. */
   readonly tlsCert?: string | undefined;
+  /** The key of that certificate. */
   readonly tlsKey?: string | undefined;
 }
 
@@ -47,7 +51,7 @@ export function connectNats(
     try {
       access = loadNatsCredentials(settings);
     } catch (error) {
-      // Keep the previous credentials: the file may be in the middle of being replaced, and they may still be valid.
+      // Keep the previous credentials, which may still be valid. The file may be in the middle of being replaced.
       const { logger } = options.env;
       logger.debug({ error: errorText(error) }, "connecting to the message bus with the previous credentials");
     }

@@ -7,9 +7,9 @@
  *
  * Invariants: there is one connection, or attempt to connect, at a time. The exception is `move`, which switches to
  * another server: it opens the next connection before it closes the current one. Attempts continue until `close`, with
- * a random delay of 0.2 to 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for
- * the broker are limited by LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one
- * message.
+ * a random delay of 0.2 to 2 s. `close` leaves no socket or timer behind, even if the broker hangs. The number of bytes
+ * that wait to be sent to the broker is limited by LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and
+ * reconnecting logs one message.
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
@@ -25,7 +25,7 @@ import { parseServer, probeServer, type ServerAddress, serverIdentityOptions, se
 export interface NatsBusOptions {
   /** `nats://host:port`, or several servers of one cluster. The address may contain credentials. */
   readonly servers: string | readonly string[];
-  /** Called when connecting to every server has failed. Its result replaces `servers`, unless it is empty. @internal */
+  /** Called when connecting to every server has failed. A non-empty result replaces `servers`. @internal */
   readonly findServers?: (() => Promise<readonly string[]>) | undefined;
   readonly env: Env;
   /** Name of this connection in the broker's monitoring. */
@@ -42,8 +42,9 @@ export interface NatsBusOptions {
   readonly tls?: NatsTlsOptions;
   /** Prefix of the subjects for answers, for users who may only subscribe to certain subjects. Default `_INBOX`. */
   readonly inboxPrefix?: string;
-  /** Limits of the delay between attempts, in milliseconds. Default 200 and 2000. */
+  /** Minimum delay between attempts, in milliseconds. Default 200. */
   readonly reconnectMinMs?: number;
+  /** Maximum delay between attempts, in milliseconds. Default 2000. */
   readonly reconnectMaxMs?: number;
   readonly connectTimeoutMs?: number;
   /** Interval between pings, in milliseconds. A broker that misses two pings counts as lost. Default 5000. */
@@ -73,7 +74,7 @@ const PINGS_OUT_MAX = 2;
 const CLOSE_FLUSH_MS = 1000;
 /**
  * When the bus switches servers, it skips a server that has not sent its INFO greeting within this time, because the
- * network path to that server may be the broken one.
+ * broken network path may be the path to that server.
  */
 const MOVE_GREETING_MS = 1000;
 /** The error code that the NATS client gives to every server error that is not about credentials or permissions. */
@@ -211,8 +212,8 @@ class Connector {
   }
 
   /**
-   * Makes the bus use this connection until it closes. If it was closed in order to switch servers, returns the new
-   * connection.
+   * Makes the bus use this connection until the connection closes. If the connection was closed in order to switch
+   * servers, returns the new connection.
    */
   async #serve({ connection, server }: Connected): Promise<Connected | undefined> {
     const lost = connection.closed();
@@ -283,7 +284,8 @@ class Connector {
   }
 
   /**
-   * Closes the connection. Messages published before are still sent if the broker accepts them within CLOSE_FLUSH_MS.
+   * Closes the connection. Messages that were already published are still sent if the broker accepts them within
+   * CLOSE_FLUSH_MS.
    */
   async #stop(): Promise<void> {
     this.#abort.abort();
@@ -364,9 +366,9 @@ class NatsLink implements BusLink {
   }
 
   /**
-   * Reports all subscriptions as ended, so that the bus renews them. It is called when the server has reported an error
-   * that names no subject. Most such errors close the connection. If the connection stays open, the server has refused
-   * some subscription, as it does above `max_subscriptions`.
+   * Reports all subscriptions as ended, so that the bus renews them. Called when the server has reported an error that
+   * names no subject. Most such errors close the connection. If the connection stays open, the server has refused some
+   * subscription, for example because `max_subscriptions` is exceeded.
    */
   doubtSubscriptions(): void {
     if (this.#connection.isClosed()) return;
@@ -443,9 +445,9 @@ async function closeHard(connection: NatsConnection): Promise<void> {
 }
 
 /**
- * Returns the client's socket, which is not public. It is needed to close the connection of a broker that hangs, and to
- * measure how much data is waiting. Undefined if a version of the client has another structure; a test with a frozen
- * broker detects that.
+ * Returns the NATS client's socket, which is not public. The socket is needed to close the connection to a broker that
+ * hangs, and to measure how much data is waiting. Returns undefined if a version of the NATS client has a different
+ * internal structure. A test with a frozen broker detects that case.
  */
 function socketOf(connection: NatsConnection): Socket | undefined {
   let at: unknown = connection;

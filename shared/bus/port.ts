@@ -3,17 +3,17 @@
  * may be lost at any time (broker restart, reconnect, slow consumer), so senders repeat requests that get no answer.
  * Never used for Raft.
  *
- * The implementations must pass the suite in `suite.ts`: NATS (`nats-bus.ts`), with nats-server and with the embedded
- * broker, and the simulated bus (`sim-bus.ts`). They split payloads above the broker's limit; a message is lost if one
- * of its parts is lost.
+ * The NATS bus (`nats-bus.ts`) and the simulated bus (`sim-bus.ts`) must pass the suite in `suite.ts`. The NATS bus
+ * must pass it both with nats-server and with the embedded broker. Both implementations split payloads that exceed the
+ * broker's limit. A message is lost if one of its parts is lost.
  */
 
 export interface BusMessage {
   readonly subject: string;
   readonly payload: Uint8Array;
   /**
-   * The reason why the sender could not be verified. Absent if the message has a valid signature and is neither
-   * repeated nor older than an earlier message, or if this process has no certificate.
+   * The reason why the sender could not be verified. Absent if this process has no certificate. Also absent if the
+   * message has a valid signature and is neither repeated nor older than an earlier message.
    */
   readonly unverified?: string;
   /** Answers a `request`. Absent for published messages. Works only once, and never throws. */
@@ -72,7 +72,8 @@ export interface Bus {
   ready(options: RequestOptions): Promise<void>;
   /**
    * Starts switching to the next server that answers, and stays connected meanwhile. Open requests reject with
-   * DL_ERR_BUS_LOST at the switch. False if there is no connection, no other server, or a move in progress.
+   * DL_ERR_BUS_LOST at the switch. Returns false if there is no connection, if there is no other server, or if a move
+   * is already in progress.
    */
   move?(): boolean;
   /** Closes the bus. Idempotent. Open requests reject with DL_ERR_CLOSED. */

@@ -2,12 +2,13 @@
  * Parses the address of a broker, and checks whether a broker answers there. The NATS bus checks before each connection
  * attempt, and then connects to the IP address that has answered. The `nats` client alone is not sufficient:
  *
- * - After a timeout it leaves its socket open. If the broker only hangs, these sockets connect later, one per attempt,
- *   and keep the process alive. This check always destroys its socket.
- * - It resolves names with DNS servers only, without a time limit, and ignores /etc/hosts. This check uses the system's
- *   resolver.
+ * - After a timeout, the `nats` client leaves its socket open. If the broker only hangs, these sockets connect later,
+ *   one per attempt, and keep the process alive. This check always destroys its socket.
+ * - The `nats` client resolves names with DNS servers only, without a time limit, and ignores /etc/hosts. This check
+ *   uses the system's resolver.
  *
- * NATS logs an error if a client hangs up before a TLS handshake that the server expects, so the check completes it.
+ * NATS logs an error if a client hangs up before a TLS handshake that the server expects, so the check completes that
+ * handshake.
  */
 import { readFileSync } from "node:fs";
 import { connect, isIP, type Socket } from "node:net";
@@ -57,8 +58,8 @@ export function serverText(server: ServerAddress): string {
 
 /**
  * Returns the server's address without credentials, or undefined if it is invalid. `machine` is the name of the machine
- * on which this address is configured. If it is given, it replaces a loopback host name, so that `localhost:4222`
- * becomes `nats://MACHINE:4222`.
+ * on which this address is configured. If `machine` is given, it replaces a loopback host name, so that
+ * `localhost:4222` becomes `nats://MACHINE:4222`.
  */
 export function serverWithoutCredentials(text: string, machine?: string): string | undefined {
   try {

@@ -1,6 +1,7 @@
 /**
- * Moves a process that receives no messages from its peers to another NATS server. NATS does not relay messages through
- * a third server, so one broken route between two servers separates their clients, although every client is connected.
+ * Moves a process to another NATS server if the process receives no messages from its peers. NATS does not relay
+ * messages through a third server, so one broken route between two servers separates their clients, although every
+ * client is connected.
  *
  * Invariants: a process that receives its peers' messages stays where it is. The time between two moves is random, so
  * that two processes that are searching for each other do not move in lockstep. That time doubles after every

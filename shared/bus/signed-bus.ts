@@ -3,7 +3,8 @@
  * There are two modes:
  *
  * - "accept": a message without a valid signature is delivered with `unverified`. An invalid signature is treated like
- *   a missing one. Refusing it would gain nothing, because a forger can simply omit the signature.
+ *   a missing one. Refusing a message with an invalid signature would gain nothing, because a forger can simply omit
+ *   the signature.
  * - "require": a message without a valid signature is dropped, and a request fails if its answer has no valid
  *   signature.
  *
@@ -59,8 +60,8 @@ const UNSIGNED = "no signature";
 const REMEDY =
   "give its sender a host's certificate (tlsCert, tlsKey, tlsCa) and version 0.2, or set controlSignatures to accept";
 /**
- * Maximum number of senders whose last message number each subscription remembers. Each incarnation of a process counts
- * as a sender.
+ * Each subscription remembers the last message number of at most this many senders. Each incarnation of a process
+ * counts as a sender.
  */
 const SENDERS_MAX = 16_384;
 
@@ -134,8 +135,8 @@ class SignedBus implements Bus {
 
   /**
    * Subscribes, and verifies each message before `handler` gets it. As a side effect, the bus watches its certificate
-   * files for as long as it has a subscription, and loads renewed certificates only then. Hosts and masters always have
-   * a subscription.
+   * files for as long as it has a subscription, and loads renewed certificates only during that time. Hosts and masters
+   * always have a subscription.
    */
   subscribe(pattern: string, handler: (message: BusMessage) => void): BusSubscription {
     const numbers = new Numbers();
@@ -215,7 +216,7 @@ class Numbers {
 }
 
 /**
- * Returns the bytes that are signed. The message and the request are included as digests, which keeps the text short.
+ * Returns the bytes that are signed. The message and the request are included as digests, which keeps the result short.
  */
 function signedText(message: Uint8Array, { kind, subject, request }: Context, { sender, number }: Mark): Uint8Array {
   const head = new ByteWriter(512).text(PURPOSE).u8(kind).text(subject).blob(sender).u64(number);

@@ -1,7 +1,7 @@
 /**
- * Names of all subjects, and their validation. Every subject except one contains the deployment id, so that deployments
- * can share a broker. Each bus validates subjects, because the broker would interpret a space or line break as part of
- * another command.
+ * Names of all subjects, and their validation. Every subject except those for discovery contains the deployment id, so
+ * that deployments can share a broker. Each bus validates subjects, because the broker would interpret a space or line
+ * break as part of another command.
  */
 import { OpError } from "../errors.js";
 import { isSafeUint } from "../types/ids.js";
@@ -11,7 +11,7 @@ const SUBJECT_TOKEN = /^[\x21-\x29\x2b-\x2d\x2f-\x3d\x3f-\x7e]+$/;
 const SUBJECT_CHARS_MAX = 512;
 
 /**
- * The subject on which a host that does not know its deployment id asks for it. Only this subject and the subjects for
+ * A host that does not know its deployment id asks for the id on this subject. Only this subject and the subjects for
  * its answers (`discoverReplySubject`) contain no deployment id.
  */
 export const DISCOVER_SUBJECT = "drumline.discover";
@@ -21,12 +21,15 @@ export function reportSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.report`;
 }
 
-/** The NATS subject on which hosts send the masters deltas: only the changes since their last report. */
+/**
+ * The NATS subject on which hosts send deltas to the masters. A delta has only the changes since the host's last
+ * report.
+ */
 export function deltaSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.delta`;
 }
 
-/** The NATS subject on which hosts send the masters the results of the masters' requests. */
+/** The NATS subject on which hosts report the results of the masters' requests back to the masters. */
 export function resultSubject(deploymentId: number): string {
   return `${prefix(deploymentId)}.result`;
 }
@@ -46,8 +49,8 @@ export function rollCallSubject(deploymentId: number): string {
 }
 
 /**
- * The subject for the answers to one discovery, which may repeat its request on DISCOVER_SUBJECT. `nonce` identifies
- * that discovery.
+ * The subject for the answers to one discovery, which `nonce` identifies. A discovery may send its request on
+ * DISCOVER_SUBJECT several times.
  */
 export function discoverReplySubject(nonce: string): string {
   return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;

@@ -9,7 +9,7 @@ import type { Connection } from "./connection.js";
 import { HostLink } from "./host-link.js";
 import { CONNECT_MS, HEALTHY_RESPONSE_MS } from "./timing.js";
 
-/** Says which host `askHost` asks for its ids and its replicas. */
+/** Tells `askHost` which host to ask. That host answers with its ids and its replicas. */
 export interface HostIdentityRequest {
   readonly apiAddress: string;
   /** The host to which the question is relayed. Default: the host at `apiAddress` answers for itself. */
@@ -22,8 +22,8 @@ export interface HostIdentityRequest {
  * because another host may have taken over the address.
  *
  * A host before version 0.4 answers for itself, but rejects a question about another host with DL_ERR_NOT_IMPLEMENTED.
- * Its answer is accepted although its version is too old to be supported otherwise. Without that answer, the command
- * `recover` would mistake a running host for a lost one.
+ * The answer of such a host is accepted, although its version is too old to be supported for anything else. Without
+ * that answer, the command `recover` would mistake a running host for a lost one.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostIdentityRequest): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
@@ -48,8 +48,8 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
 }
 
 /**
- * Asks a host which deployment it belongs to. Resolves to 0 if the host names none. Rejects with an
- * OpError if it does not answer. The connection stays open unless `signal` aborts.
+ * Asks a host which deployment it belongs to. Resolves to 0 if the host names no deployment. Rejects with an OpError if
+ * the host does not answer. The connection stays open unless `signal` aborts.
  */
 export async function askDeployment(connection: Connection, signal: AbortSignal): Promise<number> {
   const link = new HostLink(connection);

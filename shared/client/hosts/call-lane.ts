@@ -1,7 +1,6 @@
 /**
- * A lane is a FIFO queue of calls to one shard that the client has not sent yet (see call-queue.ts). The lane also
- * decides whether a new call would wait too long behind the queued calls. A call is "open" when it is sent and not yet
- * answered.
+ * A lane is a FIFO queue of the client's unsent calls to one shard (see call-queue.ts). The lane also decides whether a
+ * new call would wait too long behind the queued calls. A call is "open" when it is sent and not yet answered.
  *
  * A burst and a sustained overload look the same at first, so calls may initially wait for their whole timeout. A lane
  * counts as overloaded once even the whole timeout is not enough. A long queue then only adds latency and memory, so
@@ -13,9 +12,9 @@ import type { ShardId } from "../../types/ids.js";
 import { GRACE_MS } from "./timing.js";
 
 /**
- * A lane (a queue of unsent calls to one shard) that is not overloaded yet rejects a new call for its estimated wait
- * only after the oldest call has actually waited for this fraction of the timeout. An estimate alone would reject a
- * burst of cheap calls that arrives behind expensive calls.
+ * Applies to a lane (a queue of unsent calls to one shard) that is not overloaded yet. Such a lane may reject a new
+ * call because of the call's estimated wait. It does so only after its oldest call has actually waited for this
+ * fraction of the timeout. An estimate alone would reject a burst of cheap calls that arrives behind expensive calls.
  */
 const WAITED_SHARE = 0.8;
 /** An overload ends when no call has been rejected for this fraction of a call's timeout. */
@@ -27,14 +26,14 @@ const OVERLOAD_SHARE = 0.5;
  */
 const BACKLOG_WAIT_SHARE = 0.5;
 /**
- * The fraction of its timeout that a new call may wait while the lane is overloaded. It is a fraction so that callers
- * can wait longer by raising their timeout. With a fixed time instead, a large pool of callers that retry would never
- * get out of the overload, however long their timeout.
+ * While the lane is overloaded, a new call may wait for this fraction of its timeout. The limit is a fraction so that
+ * callers can wait longer by raising their timeout. With a fixed time instead, a large pool of callers that retry would
+ * never get out of the overload, however long their timeout.
  */
 const OVERLOAD_WAIT_SHARE = 0.1;
 /**
  * An object counts as hot if at least 16 calls to it wait in one lane (queue), and they make up at least 1/16 of that
- * lane. This constant is both numbers.
+ * lane. This constant is the 16 in both conditions.
  */
 const HOT_CALLS = 16;
 
@@ -46,8 +45,8 @@ export interface QueuedCall {
   readonly timeoutMs: number;
   /**
    * True if the call is safe to repeat. The limit on queued calls (`QUEUED_CALLS_MAX` in call-queue.ts) does not apply
-   * to it, only its timeout does: rejecting the call would gain nothing, because it would just wait for its retry
-   * instead.
+   * to such a call. Only its timeout applies. Rejecting the call would gain nothing, because the call would just wait
+   * for its retry instead.
    */
   readonly isRepeatable?: boolean;
   /**
@@ -78,7 +77,7 @@ export interface QueuedCall {
   ahead?: number;
   /** True if the call was sent, and the client has stopped waiting for its answer. `CallQueue` sets it. */
   isAbandoned?: boolean;
-  /** The caller already has its result, so the call is not sent any more. */
+  /** True if the caller already has its result. The queue does not send such a call. */
   readonly isSettled: boolean;
 }
 
@@ -86,12 +85,12 @@ export interface QueuedCall {
 export interface ShardProgress {
   /** The total weight of the shard's calls that are sent and not answered. */
   readonly open: number;
-  /** When the queue last made progress: the host served one of the calls that the queued calls were waiting behind. */
+  /** When the queue last made progress: the host served a call that was ahead of the queued calls. */
   readonly progressMs: number;
   readonly nowMs: number;
 }
 
-/** A FIFO queue of calls to one shard that the client has not sent yet. It also decides when calls wait too long. */
+/** A FIFO queue of the client's unsent calls to one shard. It also decides when calls wait too long. */
 export class CallLane<Call extends QueuedCall> {
   /** The queue consists of two stacks, because `Array.shift` moves all elements of a long array. */
   #in: Call[] = [];
@@ -203,8 +202,8 @@ export class CallLane<Call extends QueuedCall> {
 }
 
 /**
- * The longest time that a call may wait in the queue. If it were sent later, it would have so little time left that
- * sending would only turn a safe rejection into an unknown outcome.
+ * The longest time that a call may wait in the queue. If the call were sent later, it would have so little time left
+ * that sending would only turn a safe rejection into an unknown outcome.
  */
 function waitMaxMs(timeoutMs: number): number {
   return timeoutMs - Math.min(GRACE_MS, timeoutMs / 8);

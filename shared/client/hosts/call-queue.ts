@@ -12,8 +12,8 @@
  * shrinks, a shard's calls beyond its half do not count against the window.
  *
  * Each shard also has a byte limit, separately for its large and its small calls. A call waits while the shard's open
- * calls of its size class have `SHARD_WINDOW_BYTES`. The reason is that the host has to read all those bytes before it
- * reaches a small call to another shard.
+ * calls of the same size class add up to at least `SHARD_WINDOW_BYTES`. The reason is that the host has to read all
+ * those bytes before it reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
 import { CallLane, type QueuedCall } from "./call-lane.js";
@@ -26,9 +26,8 @@ import { NEVER } from "./fate.js";
 export const SHARD_WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * A call to an object counts as large from this size on. Large calls have a queue of their own, so that small calls can
- * overtake them.
- * A proposal or read of this size counts as large only if it is sent as a separate gRPC call. Those on the call stream
- * must keep their order, so they never count as large.
+ * overtake them. A proposal or read of this size counts as large only if it is sent as a separate gRPC call. Proposals
+ * and reads on the call stream must keep their order, so they never count as large.
  */
 const LARGE_BYTES = 32 * 1024;
 /**
@@ -53,8 +52,8 @@ interface Shard<Call extends QueuedCall> {
   readonly lanes: CallLane<Call>[];
   /**
    * A credit with which the main lane can still send while the shard is above its share of the window (see `#mayPass`).
-   * Each window slot that an answer frees in that time adds 1, and each call that is sent costs 2. So every second
-   * freed slot is reused.
+   * During that time, the credit grows by 1 whenever an answer frees a window slot. Each call that is sent costs 2. So
+   * every second freed slot is reused.
    */
   freedExcess: number;
   /** When the host last served a call of this shard. */
@@ -137,8 +136,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * Called when the host has rejected `call` for overload. If the call had waited here for long, its queue (lane) is
-   * marked as overloaded too, so that it rejects new calls early. Without that, calls would keep waiting here until too
-   * little time is left for the host, and every rejection would come that late.
+   * marked as overloaded too, so that the lane rejects new calls early. Without that mark, calls would keep waiting
+   * here until too little time is left for the host, and only then be rejected.
    *
    * While the calls to a hot object wait in a lane of their own, only that lane is marked, because the other lanes are
    * not to blame.
@@ -174,7 +173,10 @@ export class CallQueue<Call extends QueuedCall> {
     this.#addOpen(this.#shardOf(call.shardId), 0, call.weight);
   }
 
-  /** Records that the shard made progress at `progressMs`: a sent call was then still advancing in the host's queue. */
+  /**
+   * Records that the shard made progress at `progressMs`: at that time, a sent call was still advancing in the host's
+   * queue.
+   */
   onProgress(shardId: ShardId, progressMs: number): void {
     const shard = this.#shardOf(shardId);
     shard.servedMs = Math.max(shard.servedMs, progressMs);
@@ -247,16 +249,16 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /**
-   * Returns when the lane last made progress. If its shard has used up its share of the window, only answers for that
-   * shard let the lane advance. Otherwise an answer for any shard counts.
+   * Returns when the lane last made progress. If the lane's shard has used up its share of the window, only answers for
+   * that shard let the lane advance. If the shard is within its share, an answer for any shard counts as progress.
    */
   #progressMsOf(shard: Shard<Call>, { first }: CallLane<Call>): number {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
   }
 
   /**
-   * Visits each call that is not sent yet. `progressMs` is when that call's queue last made progress: the host served
-   * one of the calls that it is waiting behind.
+   * Visits each call that is not sent yet. `progressMs` is when that call's queue last made progress: the host served a
+   * call that was ahead of the visited call.
    */
   forEachWaiting(visit: (call: Call, progressMs: number) => void): void {
     for (const shard of this.#turns) {
@@ -300,8 +302,8 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * True if the main lane may send a call although its shard is above its share of the window. After the window has
-   * shrunk, a hot object's unanswered calls can keep their shard above its share for seconds. So that the shard's other
-   * objects are not blocked in that time, they get every second slot that becomes free.
+   * shrunk, a hot object's unanswered calls can keep their shard above its share for seconds. During that time, the
+   * shard's other objects get every second slot that becomes free, so that they are not blocked.
    */
   #mayPass({ main, hot, freedExcess, smallBytes }: Shard<Call>): boolean {
     return freedExcess >= 2 && hot !== undefined && main.length > 0 && smallBytes < SHARD_WINDOW_BYTES;

@@ -3,8 +3,8 @@
  * the same event loop iteration are sent in one message. Within a message, the calls to objects are packed into one
  * batch, called a block, for each shard. CallQueue limits how many unanswered calls the host has at a time.
  *
- * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
- * `unknown`, unless the host says that it did not accept it.
+ * Invariants: a call that was not sent has no effect, and ends with the outcome `rejected`. A call that was sent and
+ * not answered ends with the outcome `unknown`, unless the host says that it did not accept the call.
  */
 
 import type { Metadata, ServiceError } from "@grpc/grpc-js";
@@ -114,7 +114,7 @@ export class SilenceError extends OpError {
 
 /** Streams without calls end after this time, because they would keep the process alive. */
 const IDLE_MS = 1_000;
-/** Maximum size of the commands in one message. More of them go into the next message. */
+/** Maximum size of the commands in one message. Further commands go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 /**
  * When a sent call has made no progress for this long, the client asks the host how long the calls of that shard wait
@@ -139,8 +139,8 @@ export class CallStream {
   /** The newest block (batch of object calls) of each shard. Further calls are added to the block until it is sent. */
   readonly #lastBlocks = new Map<ShardId, CallBlock>();
   /**
-   * True if the host accepts blocks of object calls. A host before version 0.4 does not. It is sent no object calls at
-   * all, because it would ignore the fields that it does not know.
+   * True if the host accepts blocks of object calls. A host before version 0.4 does not accept them. The client sends
+   * no object calls at all to such a host, because the host would ignore the fields that it does not know.
    */
   #takesBlocks = false;
   readonly #timer: TimerHandle;
@@ -150,7 +150,10 @@ export class CallStream {
   /** The part of the window that separate gRPC calls use. */
   #separateWeight = 0;
   readonly #gathering = new CallBatchingPolicy();
-  /** The timer that sends the outgoing calls. It is set while they wait for more calls to share their message. */
+  /**
+   * The timer that sends the outgoing calls. The timer is set while those calls wait for more calls to share their
+   * message.
+   */
   #wait: TimerHandle | undefined;
   #isScheduled = false;
   #lastId = 0;
@@ -167,7 +170,7 @@ export class CallStream {
   readonly #waits = new Map<ShardId, number>();
   #askedWaitsMs = NEVER;
   #ticks = 0;
-  /** Time of the last reply. Until the first one the stream is not idle. */
+  /** Time of the last reply. The stream does not count as idle before its first reply. */
   #usedMs = Number.POSITIVE_INFINITY;
   /**
    * True while the client expects some reply on the stream: until the first reply, and from the timeout of a sent call
@@ -251,8 +254,8 @@ export class CallStream {
   }
 
   /**
-   * Returns a promise that rejects if the queue would reject a new call for overload, and otherwise undefined. This
-   * saves the cost of creating a call that would only be rejected.
+   * If the queue would reject a new call for overload, returns a promise that rejects. Returns undefined in all other
+   * cases. This check saves the cost of creating a call that would only be rejected.
    */
   rejection(shardId: ShardId, timeoutMs: number): Promise<never> | undefined {
     if (!this.#queue.sheds(shardId, timeoutMs)) return undefined;
@@ -269,7 +272,7 @@ export class CallStream {
     }
   }
 
-  /** Closes the stream. Calls that are sent and not answered end `unknown`. */
+  /** Closes the stream. Calls that are sent and not answered end with the outcome `unknown`. */
   close(): void {
     if (this.#isMute) this.#duplex.cancel();
     else cancelStreamQuietly(this.#duplex);
@@ -405,7 +408,7 @@ export class CallStream {
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
     this.#gathering.onAnswer(latencyMs);
-    // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency counts as one too.
+    // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency also counts as a wait.
     if (latencyMs >= GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
@@ -540,8 +543,8 @@ export class CallStream {
 
   /**
    * Counts a sent call as making progress while it is probably still in the host's queue. For example, if the shard's
-   * calls wait 3 s there, the call makes progress until 3 s after it was sent. After that it does not, so a call that
-   * was lost is given up, even if the shard answers later calls.
+   * calls wait 3 s there, the call makes progress until 3 s after it was sent. After those 3 s the call counts as
+   * making no progress. So a call that was lost is given up, even if the shard answers later calls.
    */
   #updateProgress(call: Call, nowMs: number): void {
     const waitMs = this.#waits.get(call.shardId);

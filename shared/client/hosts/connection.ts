@@ -29,8 +29,8 @@ export class Connection {
   #silence: SilentHostError | undefined;
 
   /**
-   * Connects at the first call. `onSilent` is called when the host stops responding. Pass it if calls can go to
-   * other hosts. Omit it otherwise, because it makes calls stop waiting for a silent host.
+   * Connects at the first call. `onSilent` is called when the host stops responding. Pass `onSilent` if calls can go to
+   * other hosts. Omit it if they cannot, because passing it makes calls stop waiting for a silent host.
    */
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;

@@ -1,4 +1,7 @@
-/** The calls with which backups fetch exports from one host, and restores upload them. They need role admin. */
+/**
+ * The calls that transfer exports to and from one host. A backup downloads exports, and a restore uploads them. These
+ * calls need the role `admin`.
+ */
 import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
