@@ -1,4 +1,4 @@
-/** Turns code that pushes items into an iterable that a reader pulls. */
+/** Converts a producer that pushes items to an iterable, from which a reader pulls the items. */
 
 /**
  * Runs `produce` and yields the items that it passes to `send`. `send` resolves when the consumer asks for the next

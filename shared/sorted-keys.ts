@@ -1,4 +1,7 @@
-/** A sorted set of strings, in chunks, so that a change moves only the keys of one chunk. No chunk is empty. */
+/**
+ * A sorted set of strings. The keys are stored in chunks, so that adding or removing a key moves only the keys of one
+ * chunk. No chunk is empty.
+ */
 
 /** The keys from `from` (inclusive) to `to` (exclusive). */
 export interface KeyRange {

@@ -1,6 +1,6 @@
 /**
- * The values of replicated objects as bytes: states, arguments, answers, and the data of refusals. Equal values give
- * equal bytes, so replicas can be compared. Values are trees: a part that occurs twice is written twice.
+ * Encodes the values of replicated objects as bytes: states, arguments, answers, and the data of refusals. Equal values
+ * give equal bytes, so replicas can be compared. Values are trees: a part that occurs twice is written twice.
  *
  *   value   u8 tag, then by tag: number: f64 · integer: varint of its magnitude · text: varint length, UTF-8 ·
  *           text16: the same in UTF-16, for text with half of a surrogate pair · bytes: varint length, bytes ·
@@ -10,8 +10,8 @@
  *
  * A dictionary is an object without a prototype. Version 0.2 cannot read dictionaries and holes, so they are written
  * only with `exact`; otherwise a dictionary is written as an object, and a hole as undefined. Version 0.3 cannot read
- * dates. Dates have no fallback encoding, so that such a reader gets an error and never a wrong value. They must not be
- * written to the log of a shard below feature level 4, and are refused there.
+ * dates. Dates have no fallback encoding, so that a reader that does not support them gets an error and never a wrong
+ * value. Dates must not be written to the log of a shard below feature level 4, and are refused there.
  */
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
@@ -61,17 +61,18 @@ export const Tag = {
 
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
 export const DEPTH_MAX = 100;
-/**
- * Up to these lengths, a JavaScript loop writes a string, reads a string, or copies bytes faster than a native call.
- */
+/** Up to this length, a JavaScript loop writes a string faster than a native call does. */
 const SHORT_TEXT = 40;
+/** Up to this length, JavaScript code reads a string faster than a native call does. */
 const SHORT_READ = 8;
+/** Up to this length, a JavaScript loop copies bytes faster than a native call does. */
 const SHORT_COPY = 32;
 /**
- * Initial sizes of a writer's buffer. `encodeWith` uses the smaller size, because most arguments are small. Small
- * buffers come from Node's buffer pool, which larger initial sizes would use up sooner.
+ * The default initial size of a writer's buffer. Small buffers come from Node's buffer pool, and a larger initial size
+ * would use up that pool sooner.
  */
 const FIRST_BYTES = 256;
+/** The initial buffer size that `encodeWith` uses. It is smaller than the default, because most arguments are small. */
 const SMALL_BYTES = 64;
 
 /** Minimum heap sizes in V8, in bytes: of a string's header, of an object or array, and of each of its elements. */
@@ -93,13 +94,14 @@ export interface Encoding {
    */
   readonly exact: boolean;
   /**
-   * If true, a value is rejected if the encoding would lose a part of it other than those that `exact` covers, such as
-   * a getter. If false, such parts are omitted, except that an enumerable getter is stored as its current value.
+   * Decides what happens if the encoding would lose a part of a value, such as a getter. If true, the value is
+   * rejected. If false, such parts are omitted, except that an enumerable getter is stored as its current value. This
+   * option does not apply to the parts that `exact` covers.
    */
   readonly strict: boolean;
   /**
    * Unwraps the proxies of a state that a command or query is using. `contentOf` returns the current content of an
-   * object, which is faster than reading it through its proxy.
+   * object. Calling it is faster than reading the object through its proxy.
    */
   readonly draft: { contentOf(value: object): object } | undefined;
 }
@@ -158,7 +160,10 @@ export function holdsDate(bytes: Uint8Array): boolean {
   }
 }
 
-/** Throws DL_ERR_INVALID_ARGUMENT with the path if a shard at this feature level cannot store the encoded value. */
+/**
+ * Throws DL_ERR_INVALID_ARGUMENT if a shard at this feature level cannot store the encoded value. The error gives the
+ * path of the part that cannot be stored.
+ */
 export function checkStorableAtLevel(bytes: Uint8Array, what: string, level: number): void {
   if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT, level);
 }
@@ -216,8 +221,9 @@ export class ValueWriter {
   #encoding = PORTABLE;
   #level = FEATURE_LEVEL;
   readonly #bytesMax: number;
-  /** The keys from the outermost value to the value being written, and the containers that these keys belong to. */
+  /** The keys that lead from the outermost value to the value being written. */
   readonly #path: unknown[] = new Array(2);
+  /** The containers that the keys in `#path` belong to. */
   readonly #owners: object[] = new Array(2);
 
   /** Writing throws DL_ERR_INVALID_ARGUMENT instead of growing beyond `bytesMax`. */
@@ -253,7 +259,7 @@ export class ValueWriter {
     this.#length = length;
   }
 
-  /** A view of everything since `start`, valid until the next write. */
+  /** Returns a view of the bytes written from the offset `start` on. The view is valid until the next write. */
   since(start: number): Uint8Array {
     return this.#bytes.subarray(start, this.#length);
   }
@@ -320,7 +326,7 @@ export class ValueWriter {
     return this;
   }
 
-  /** A safe unsigned integer, seven bits per byte, the lowest first. */
+  /** Writes a safe unsigned integer with seven bits per byte, starting with the lowest bits. */
   varint(value: number): this {
     this.#reserve(8);
     const bytes = this.#bytes;
@@ -519,8 +525,8 @@ export class ValueWriter {
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
     const place = formatPropertyPath(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
     const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
-    // After "state", a path reads naturally as code: "state.items[2]". After a method's name, it would look like part
-    // of that name, so words are put in between.
+    // After "state", a path reads naturally as code: "state.items[2]". After a method's name, the path would look like
+    // part of that name, so a few words are inserted before the path.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
     return invalid(`${this.#what}${gap}${place} ${text}`);
   }
@@ -587,7 +593,7 @@ export class ValueReader {
     throw new MalformedError("an integer in a value is overlong or above 2^53 - 1");
   }
 
-  /** Reads a number of items. Each item has at least one byte, so a count above the remaining bytes is malformed. */
+  /** Reads an item count. Each item has at least one byte, so a count above the remaining bytes is malformed. */
   count(): number {
     const count = this.varint();
     if (count > this.#bytes.length - this.#at) throw new MalformedError(`${count} items in a value that ends before`);
@@ -601,7 +607,7 @@ export class ValueReader {
     return list;
   }
 
-  /** Like `items`, for a list that is never changed. Most such lists are empty, and then share one array. */
+  /** Like `items`, for a list that is never changed. Most such lists are empty, and all empty lists share one array. */
   list<T>(read: (reader: this) => T): readonly T[] {
     if (this.#bytes[this.#at] !== 0) return this.items(read);
     this.#at += 1;
@@ -705,8 +711,8 @@ export class ValueReader {
   }
 
   /**
-   * Skips a value without building it, and rejects the same input as `value`. Returns a lower bound for the heap size
-   * of the decoded value.
+   * Skips a value without building it, and throws for the same invalid input as the method `value`. Returns a lower
+   * bound for the heap size of the decoded value.
    */
   skipValue(depth = 0): number {
     const tag = this.u8();

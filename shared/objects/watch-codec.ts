@@ -1,5 +1,5 @@
 /**
- * A watched query of an object, and its answers, as the bytes that the gRPC call Watch carries.
+ * Encodes a watched query of an object, and the query's answers, as bytes for the gRPC call `Watch`.
  *
  *   query   text type, text key, text name, bytes of the arguments, text caller, u8 origin
  *   origin  1 if the query needs a schema, 2 if it is from a web server's own code, otherwise 0. Hosts before 0.4

@@ -1,18 +1,19 @@
 /**
  * Runs code outside of every async context. Timers, streams and promises pass the stores of AsyncLocalStorage on to
- * whatever they call, so work that many callers share would otherwise run in the context of the first caller, with that
- * caller's trace and user.
+ * whatever they call, so without this file, work that is shared by many callers would run in the context of the first
+ * caller, with that caller's trace and user.
  *
- * `AsyncLocalStorage.snapshot()` at the import of this file would not do. A module is evaluated in the context of the
- * code that imports it, and a framework that loads its routes on demand imports it during a request.
+ * It would not be enough to call `AsyncLocalStorage.snapshot()` when this file is imported. A module is evaluated in
+ * the context of the code that imports it, and a framework that loads its routes on demand would import this module
+ * during a request.
  */
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
 import { warnNoEffect } from "./no-effect.js";
 
 /**
- * The names of the symbols under which an AsyncResource keeps the stores that it inherits: one symbol per
- * AsyncLocalStorage up to Node 22, and one for all from Node 24 on. They are cleared directly, because Node has no
- * function that exits all storages.
+ * An AsyncResource keeps its inherited stores under symbols with these names. Up to Node 22, each AsyncLocalStorage has
+ * its own symbol. From Node 24 on, all storages share one symbol. The inherited stores are cleared directly, because
+ * Node has no function that exits all storages.
  */
 const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 

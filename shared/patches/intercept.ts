@@ -3,8 +3,8 @@
  * do that, because the other listeners would answer too: most WebSocket libraries accept or destroy every upgrade.
  *
  * Invariant: all other requests behave as if nothing were intercepted. So Drumline never leaves an `upgrade` listener
- * on the server, because the mere presence of one changes how other requests are handled. Node then emits no `request`
- * for `Upgrade: h2c`, and libraries leave unknown paths to that listener.
+ * on the server, because the mere presence of one changes how other requests are handled. If such a listener exists,
+ * Node emits no `request` for `Upgrade: h2c`, and libraries expect that listener to handle unknown paths.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
@@ -28,8 +28,8 @@ export interface InterceptHandlers {
 type Claim = (request: IncomingMessage) => boolean;
 
 /**
- * Intercepts the WebSockets of the path, and GET and HEAD of `client.js` below it. Returns a function that undoes this.
- * Throws DL_ERR_INVALID_ARGUMENT if the path is already attached.
+ * Intercepts WebSocket upgrades for `path`, and GET and HEAD requests for `client.js` under that path. Returns a
+ * function that ends the interception. Throws DL_ERR_INVALID_ARGUMENT if the path is already attached.
  */
 export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: InterceptHandlers): () => void {
   if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });

@@ -8,8 +8,8 @@ import { warnNoEffect } from "./no-effect.js";
 import { EFFECT_STORAGE } from "./process-guard.js";
 
 /**
- * Called by the watchdog's thread while the main thread is blocked. If the main thread is running an effect, this makes
- * it record that effect as the cause of the block (by calling `blame`).
+ * Called by the watchdog's thread while the main thread is blocked. If the main thread is running an effect, this
+ * function makes the main thread call `blame`, which records that effect as the cause of the blocking.
  */
 export function blameRunningEffect(): void {
   evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);
@@ -29,8 +29,8 @@ function evaluate(expression: string): void {
 
 /**
  * Checks that the watchdog can interrupt this thread, and must be called on the watched thread. Warns and returns false
- * if the inspector cannot be used. On a worker thread it always warns, because `blameRunningEffect` reaches only the
- * main thread, but it may still return true.
+ * if the inspector cannot be used. On a worker thread, this function may return true, but it always warns, because
+ * `blameRunningEffect` reaches only the main thread.
  */
 export function checkInterrupts(): boolean {
   let works = false;

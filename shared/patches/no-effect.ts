@@ -1,7 +1,7 @@
 /**
  * This folder holds all code that changes the application's process, or relies on private parts of Node. Each patch
- * checks that it works, and has a section in docs/reference/patches.md. A process that only calls `connect` gets only
- * the patch in empty-context.ts.
+ * checks that it works, and has a section in docs/reference/patches.md. If a process only calls `connect`, the only
+ * patch that applies to it is the one in empty-context.ts.
  */
 
 /**

@@ -7,8 +7,8 @@
  *
  * Libraries such as signal-exit assign to `process.emit` at any time, and restore the value that they saw when they
  * were imported. So the property is an accessor, which wraps whatever is assigned. Each assigned function gets its own
- * wrapper: a library calls the value that it has replaced, and a shared wrapper would call that library again in a
- * loop.
+ * wrapper, because a library's function calls the previous `process.emit`. With one shared wrapper, that call would
+ * lead back to the library's function, in a loop.
  *
  * All copies of the package in a process share one storage, so the shape of `EffectContextStore` must not change.
  */
@@ -47,8 +47,8 @@ export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
 }
 
 /**
- * Installs the wrappers of `process.emit` and, before Node 24, `queueMicrotask` if they are missing. Call it before
- * each attempt of an effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
+ * Wraps `process.emit`, unless it is already wrapped. Before Node 24, does the same for `queueMicrotask`. Call this
+ * function before each attempt of an effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
  */
 export function guardProcess<Scope>(storage: EffectContextStorage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);

@@ -25,7 +25,7 @@ export const FLAG_ENTRY_KEY = 1;
 export const FLAG_ENTRY_SESSION = 2;
 
 /**
- * Kinds of log entries. `Noop` is the empty entry of a new leader or a barrier, `Application` is a command,
+ * Kinds of log entries. `Noop` is an empty entry, used by a new leader or for a barrier, `Application` is a command,
  * `ConfigChange` is a membership change, and `Metadata` is the placeholder that a witness stores instead of a command.
  */
 export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;

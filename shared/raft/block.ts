@@ -13,9 +13,9 @@
  *         [8 bytes client id, u64 series id, u64 responded to] if flag 2, cmd
  *
  * An entry without flag 1 has the key (origin replicaId, origin incarnation, base sequence + its ordinal). All entries
- * of a block have the same term. Block flags: 1 = it has a config change; 2 = all other entries are Metadata, as
- * witnesses store them (see `metadataBody`); without flag 2 no entry is. Version 2 has compressed entries: see
- * compressed-block.ts.
+ * of a block have the same term. Block flag 1 means that the block has a config change. Block flag 2 means that all
+ * entries except config changes are Metadata entries, as witnesses store them (see `metadataBody`). A block without
+ * flag 2 has no Metadata entries. Version 2 has compressed entries: see compressed-block.ts.
  *
  * A block may be *clipped* to [first, last]: its bytes and their crc stay the same, but only the entries in that range
  * count. A BlockBody is a block that has no index and term yet.
@@ -89,11 +89,13 @@ export class EntryBlock {
   readonly bytes: Uint8Array;
   readonly term: Term;
   readonly hasConfigChange: boolean;
-  /** The first index and the number of all entries in `bytes`, regardless of clipping. */
+  /** The index of the first entry in `bytes`, regardless of clipping. */
   readonly baseIndex: Index;
+  /** The number of entries in `bytes`, regardless of clipping. */
   readonly baseCount: number;
-  /** The indexes of the first and last entry that remain after clipping. */
+  /** The index of the first entry that remains after clipping. */
   readonly first: Index;
+  /** The index of the last entry that remains after clipping. */
   readonly last: Index;
 
   // biome-ignore lint/complexity/useMaxParams: made for every block received; an options object would be garbage
@@ -247,9 +249,10 @@ export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Arra
 }
 
 /**
- * Returns the form of `block` that a witness stores. It covers all entries of the block, ignoring any clipping. Config
- * changes keep their content and request key, and every other entry becomes a Metadata entry without its command,
- * request key and session. The caller must pass the result to `sealBlock`, with `block.baseIndex` and the block's term.
+ * Returns the form of `block` that a witness stores. The result covers all entries of the block, even if the block is
+ * clipped. Config changes keep their content and request key, and every other entry becomes a Metadata entry without
+ * its command, request key and session. The caller must pass the result to `sealBlock`, with `block.baseIndex` and the
+ * block's term.
  */
 export function metadataBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
@@ -339,8 +342,9 @@ function checkOrigin(bytes: Uint8Array): void {
 export class EntryCursor {
   readonly #block: EntryBlock;
   readonly #view: DataView;
-  /** Buffer and offset of the block's bytes, kept because their getters are too slow to call for each entry. */
+  /** Caches `bytes.buffer` of the block, because that getter is too slow to call for each entry. */
   readonly #buffer: ArrayBufferLike;
+  /** Caches `bytes.byteOffset` of the block, because that getter is too slow to call for each entry. */
   readonly #offset: number;
   /**
    * The request key of the first entry. The keys of later entries are derived from it, unless they are stored

@@ -1,7 +1,7 @@
 /**
- * Blocks with compressed entries, version 2. The header equals that of the uncompressed block, except version, length,
- * and at offset 52 the u32 length of the uncompressed block. The checksum covers the compressed bytes, which are sent
- * and stored as they are; blocks are expanded only when they are applied.
+ * Blocks of version 2 have compressed entries. Their header differs from the header of the uncompressed block in three
+ * fields: the version, the length, and a u32 at offset 52 that holds the length of the uncompressed block. The checksum
+ * covers the compressed bytes, which are sent and stored as they are; blocks are expanded only when they are applied.
  *
  * Blocks with a config change or with metadata are never compressed, because the Raft core reads them. Callers pass the
  * compression functions, because this folder must not import packages.
@@ -27,8 +27,8 @@ export type Compress = (bytes: Uint8Array) => Uint8Array;
 export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
 
 /**
- * Compresses the entries of a body. Returns `body` itself if it has a config change or would save less than
- * `savedBytesMin`.
+ * Compresses the entries of a body. Returns `body` itself if it has a config change, or if compression would save less
+ * than `savedBytesMin`.
  */
 export function compressBody(body: BlockBody, compress: Compress, savedBytesMin = 1): BlockBody {
   if (body.hasConfigChange || body.bytes[VERSION_OFFSET] !== BLOCK_VERSION) return body;
@@ -49,8 +49,8 @@ export function isCompressed(bytes: Uint8Array): boolean {
 }
 
 /**
- * Returns the same block with uncompressed entries, but without a valid checksum. It keeps its clipping, the range of
- * its entries that count (block.ts). `block` must come from `openBlock` or `sealBlock`. Throws MalformedError.
+ * Returns the same block with uncompressed entries, but without a valid checksum. The result is clipped to the same
+ * range of entries as `block` (see block.ts). `block` must come from `openBlock` or `sealBlock`. Throws MalformedError.
  */
 export function expandBlock(block: EntryBlock, uncompress: Uncompress): EntryBlock {
   if (!block.isCompressed) return block;

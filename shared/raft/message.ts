@@ -3,7 +3,7 @@
  *
  * `term` is the sender's term when the message was created, except in PreVote, where it is the term in which the sender
  * would campaign. Forwarded requests (Propose, ReadIndex) have the term of the leader that they are sent to. A leader
- * of another term drops them, so that a late duplicate is never appended twice.
+ * drops forwarded requests whose term differs from its own, so that a late duplicate is never appended twice.
  */
 
 import type { Index, ReplicaId, RequestKey, ShardId, Term } from "../types/ids.js";
@@ -57,7 +57,8 @@ interface Header<T extends MessageType | HostMessageType> {
   readonly to: ReplicaId;
   readonly term: Term;
   /**
-   * Lineage of the sender's membership. If it is lower than the receiver's lineage, the receiver answers Superseded.
+   * Lineage of the sender's membership. If it is lower than the receiver's lineage, the receiver answers with a
+   * Superseded message.
    */
   readonly lineage: number;
 }
@@ -141,9 +142,9 @@ export interface ProposeMessage extends Header<typeof MessageType.Propose> {
   readonly body: BlockBody;
 }
 /**
- * Tells a follower that the leader has not appended its forwarded proposals with the sequence numbers [firstSequence,
- * firstSequence + count) from the given `incarnation`. Version 0.1.0 sends this message while it opens a connection.
- * Later versions only read it, and send ProposeRefused instead.
+ * Tells a follower that the leader has not appended proposals that the follower forwarded. These proposals come from
+ * the given `incarnation`, and have the sequence numbers [firstSequence, firstSequence + count). Version 0.1.0 sends
+ * this message while it opens a connection. Later versions only read it, and send ProposeRefused instead.
  */
 export interface ProposeDroppedMessage extends Header<typeof MessageType.ProposeDropped> {
   readonly incarnation: number;
@@ -195,7 +196,7 @@ export interface LeaseGrantMessage extends Header<typeof MessageType.LeaseGrant>
 export interface TimeoutNowMessage extends Header<typeof MessageType.TimeoutNow> {}
 /** The receiver was removed from this shard: its id is in the removed set that the sender has applied. */
 export interface RemovedNoticeMessage extends Header<typeof MessageType.RemovedNotice> {}
-/** The receiver's membership has a lower lineage than the sender's (`lineage`): it must fence itself. */
+/** Tells the receiver to fence itself, because its membership has a lower lineage than the sender's (`lineage`). */
 export interface SupersededMessage extends Header<typeof MessageType.Superseded> {}
 
 /**
@@ -215,8 +216,9 @@ export interface LogAheadMessage extends Header<typeof MessageType.LogAhead> {
 }
 
 /**
- * Announces that the entry at `index` is committed and has the term `entryTerm`. That stays true in later terms, so it
- * holds whatever the message's own `term` is. A receiver that knows a higher commit index answers with that index.
+ * Announces that the entry at `index` is committed and has the term `entryTerm`. This fact stays true in later terms,
+ * so it is valid regardless of the message's own `term`. A receiver that knows a higher commit index answers with that
+ * index.
  */
 export interface CommitNewsMessage extends Header<typeof MessageType.CommitNews> {
   readonly index: Index;
@@ -250,9 +252,9 @@ export type Message =
   | CommitNewsMessage;
 
 /**
- * Asks another member whether it has seen the sending replica with a different data directory than the one that the
- * sender uses now. If so, the replica's earlier votes and acknowledgements are lost. At each start, a replica sends
- * this query to all other members until they answer.
+ * Asks another member whether it has seen the sending replica with a data directory other than the sender's current
+ * one. If so, the sender's earlier votes and acknowledgements are lost. At each start, a replica sends this query to
+ * all other members until they answer.
  */
 export interface IdentityQueryMessage extends Header<typeof HostMessageType.IdentityQuery> {
   /** Identifies this start of the replica, so that answers to an earlier start are ignored. Below 2^48. */
@@ -289,8 +291,8 @@ export interface IdentityRespMessage extends Header<typeof HostMessageType.Recal
 }
 
 /**
- * Asks a voter how well its state machine keeps up. Sent by a replica whose own state machine lags or is damaged, or
- * that is not ready to lead. This message requires wire version 3 or later.
+ * Asks a voter how well its state machine keeps up. A replica sends this query if its own state machine lags or is
+ * damaged, or if the replica is not ready to lead. This message requires wire version 3 or later.
  */
 export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
 /** The answer to an ApplyQuery: how well the sender's state machine keeps up. */
@@ -302,7 +304,7 @@ export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyRes
   readonly mayLead: boolean;
 }
 
-/** Any message between hosts about their replicas that does not reach a Raft core. */
+/** Any message that hosts exchange about their replicas without passing it to a Raft core. */
 export type HostMessage = IdentityQueryMessage | IdentityRespMessage | ApplyQueryMessage | ApplyRespMessage;
 /**
  * All messages that hosts send about replicas on the connection for Raft messages, as opposed to snapshot transfers.

@@ -1,8 +1,8 @@
 /**
- * Messages between hosts about quiescent shards, which are idle and send no heartbeats. Instead, a host sends each
- * other host one message, a pulse. The pulse is a digest of the quiescent shards that the sender leads and that have a
- * member on the receiver. If the receiver computes a different digest, it answers with its list of these shards
- * (`held`), and the sender replies with the outdated items of that list (`stale`).
+ * Messages between hosts about quiescent shards, which are idle and send no heartbeats. Instead of heartbeats, a host
+ * sends one message, called a pulse, to every other host. The pulse is a digest of the quiescent shards that the sender
+ * leads and that have a member on the receiver. If the receiver computes a different digest, it answers with its list
+ * of these shards (`held`), and the sender replies with the outdated items of that list (`stale`).
  */
 import type { ReplicaId, ShardId, Term } from "../types/ids.js";
 
@@ -35,14 +35,14 @@ export interface HeapPulse {
 export type HostPulse =
   | HeapPulse
   /**
-   * The digest of the quiescent shards that the sender leads, and whose member on the receiver should be quiescent too.
-   * `sums` has two sums of hashes for each group of shards.
+   * A digest of quiescent shards. It covers each such shard that the sender leads, if the shard's member on the
+   * receiver should be quiescent too. `sums` has two sums of hashes for each group of shards.
    */
   | { readonly kind: "digest"; readonly sequence: number; readonly count: number; readonly sums: Uint32Array }
   /**
-   * The answer to the digest with the number `sequence`, if it did not match. For the groups that differ, `rows` lists
-   * all quiescent shards in which the responder follows a leader on the digest's sender. Bit n of `groups` is set if
-   * group n differs.
+   * The answer to a digest that did not match. `sequence` is the number of that digest. For the groups that differ,
+   * `rows` lists all quiescent shards in which the responder follows a leader on the digest's sender. Bit n of `groups`
+   * is set if group n differs.
    */
   | {
       readonly kind: "held";

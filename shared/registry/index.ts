@@ -1,2 +1,2 @@
-/** Public API of the registry that hosts and clients keep. */
+/** The public API of the registry, of which hosts and clients keep a local copy. */
 export { type KnownLeader, RegistryTable } from "./registry-table.js";

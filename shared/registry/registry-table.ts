@@ -1,7 +1,7 @@
 /**
  * The local copy of the registry on a host or client: existing hosts and shards, placement of replicas, and leaders. A
- * host fills it from the masters' publications and the leaders that its own replicas know; a client fills it from a
- * host.
+ * host fills it from the masters' publications, and from what its own replicas know about their leaders. A client fills
+ * its copy from a host.
  *
  * Invariants: the latest information wins, except for leaders, where the highest term wins. A report without a leader
  * does not remove a known leader. A shard's leader is always one of its replicas, or is unknown.
@@ -21,7 +21,7 @@ const NOBODY: KnownLeader = { replicaId: 0, term: 0 };
 export class RegistryTable {
   readonly #hosts = new Map<HostId, RegistryHost>();
   readonly #shards = new Map<ShardId, RegistryShard>();
-  /** Leaders reported by replicas, also of shards that are not in the registry yet. */
+  /** The leaders that replicas have reported. This map includes shards that are not in the registry yet. */
   readonly #leaders = new Map<ShardId, KnownLeader>();
   readonly #watches = new Set<RegistryWatch>();
   #revision = 0;
@@ -50,7 +50,7 @@ export class RegistryTable {
     return this.#creatingKeyspaces;
   }
 
-  /** The keyspace that clients use if there are several and they name none. */
+  /** The keyspace that a client uses if several keyspaces exist and the client does not name one. */
   get defaultKeyspace(): string | undefined {
     return this.#defaultKeyspace;
   }
@@ -88,7 +88,10 @@ export class RegistryTable {
     for (const watch of this.#watches) watch.wake();
   }
 
-  /** Hosts with a gRPC API and a replica that stores data, the leader's first. Empty if the shard is unknown. */
+  /**
+   * Returns the hosts that have a gRPC API and a data-storing replica of the shard. The leader's host comes first.
+   * Empty if the shard is unknown.
+   */
   hostsOf(shardId: ShardId): RegistryHost[] {
     const shard = this.#shards.get(shardId);
     const hosts: RegistryHost[] = [];
@@ -132,7 +135,7 @@ export class RegistryTable {
     };
   }
 
-  /** Forgets everything, for the registry of another deployment. */
+  /** Forgets everything, so that this table can hold the registry of another deployment. */
   clear(): void {
     this.#isComplete = false;
     this.#creatingKeyspaces = [];
@@ -195,9 +198,9 @@ export class RegistryTable {
   }
 
   /**
-   * Yields the ids of the known shards in the range of ids that the view covers. (A view lists all shards within one
-   * such range.) It iterates over the range or over the known shards, whichever is smaller, so it may also yield
-   * unknown ids in the range.
+   * A view lists all shards within one range of ids. This method yields the ids of the known shards in that range. It
+   * iterates over the range or over the known shards, whichever is smaller, so it may also yield unknown ids in the
+   * range.
    */
   *#covered({ afterShardId, throughShardId }: RegistryView): Generator<ShardId> {
     if (throughShardId - afterShardId < this.#shards.size) {

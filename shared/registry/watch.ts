@@ -1,7 +1,7 @@
 /**
- * One reader of a registry, which gets the current state and then all changes. For a slow reader only the changed ids
- * are queued, each once, and it gets their latest state. So the queue cannot exceed the size of the registry, and no
- * final state is lost.
+ * One reader of a registry, which gets the current state and then all changes. For a slow reader, only the ids of the
+ * changed hosts and shards are queued, each id once. The reader then gets the latest state for each id. So the queue
+ * cannot exceed the size of the registry, and no final state is lost.
  */
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
@@ -80,7 +80,7 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
   }
 }
 
-/** Takes the next ids from the queue. Returns the current state of those that exist, and the ids that do not. */
+/** Takes the next ids from the queue. Returns the current rows for the ids in `known`, and a list of the other ids. */
 function rows<Id, Row>(ids: Set<Id>, known: ReadonlyMap<Id, Row>): readonly [Row[], Id[]] {
   const found: Row[] = [];
   const gone: Id[] = [];

@@ -1,13 +1,13 @@
 /**
- * Limits the event loop time of application code that callers wait for: commands, tasks, queries, `authorize` and
- * watches. A *round* is one iteration of the event loop, and a *slice* is a time slice in which one queue runs its
- * jobs. Unlike background work (slicer.ts), a call runs immediately while the current round has budget left. Other
- * calls wait in the queues of their shard (shard-queue.ts) for a later round, so that Raft and the other shards run in
- * between.
+ * Limits how much event loop time application code may use. The limit applies to the code that callers wait for:
+ * commands, tasks, queries, `authorize` and watches. A *round* is one iteration of the event loop, and a *slice* is a
+ * time slice in which one queue runs its jobs. Unlike background work (slicer.ts), a call runs immediately while the
+ * current round has budget left. Other calls wait in the queues of their shard (shard-queue.ts) for a later round, so
+ * that Raft and the other shards run in between.
  *
  * Invariants:
- * - A queue starts no job once it has used its budget for the round, or all queues together have used the host's
- *   budget.
+ * - A queue starts no job once it has used its budget for the round. Nor does it start a job once all queues together
+ *   have used the host's budget.
  * - The queue that has had the least time runs first (start-time fair queuing), so a quiet shard overtakes busy shards.
  */
 
@@ -16,17 +16,17 @@ import type { ShardId, TimeMs } from "../types/ids.js";
 import { OverloadMeter } from "./overload-meter.js";
 
 /**
- * The base time budgets per event loop iteration, for one queue and for all queues of the host. A write takes about
- * five iterations, so its latency is about 25 ms while one other shard uses its whole budget.
+ * The base time budget of one queue per event loop iteration. A write takes about five iterations, so the write's
+ * latency is about 25 ms while one other shard uses its whole budget.
  */
 const QUEUE_MS = 5;
+/** The base time budget of all the host's queues together, per event loop iteration. */
 const HOST_MS = 20;
 /**
- * The time budget for all queues together is at least this factor times the duration of the host's other work, up to
- * the limit that `SILENCE_SHARE` sets. For example, if the other work took 4 ms in the last event loop iteration, all
- * queues together get 32 ms.
- * Each iteration has a fixed cost for the log write and the messages, so short iterations would lower the throughput of
- * a host on which many shards are busy.
+ * The time budget for all queues together grows to at least this multiple of the time that the host spent on other
+ * work. `SILENCE_SHARE` sets an upper limit. For example, if the other work took 4 ms in the last event loop iteration,
+ * all queues together get 32 ms. Each iteration has a fixed cost for the log write and the messages, so short
+ * iterations would lower the throughput of a host on which many shards are busy.
  */
 const HOST_GROWTH = 8;
 /**
@@ -35,18 +35,18 @@ const HOST_GROWTH = 8;
  */
 const SILENCE_SHARE = 1 / 4;
 /**
- * While new connections are being accepted, queued calls pause for at most this many times the host's time budget.
- * Calls therefore still get a fifth of the time.
+ * While new connections are being accepted, queued calls pause. The pause lasts at most this multiple of the host's
+ * time budget. Calls therefore still get a fifth of the time.
  */
 const ACCEPT_BUDGETS = 4;
 /**
  * The `rank` of a queue grows with the time that it has used, and the queue with the lowest rank runs first. One call
- * or time slice counts towards the rank with at most this duration. Otherwise a very slow call would put its shard
- * behind all other shards for minutes.
+ * or time slice adds at most this duration to the rank. Without this limit, a very slow call would put its shard behind
+ * all other shards for minutes.
  */
 const RANK_STEP_MAX_MS = 200;
 
-/** A job queue whose time slices `CallScheduler` schedules. Only `CallScheduler` changes `spentMs` and `rank`. */
+/** A job queue that gets its time slices from `CallScheduler`. Only `CallScheduler` changes `spentMs` and `rank`. */
 export interface ScheduledQueue {
   readonly shardId: ShardId;
   /** Time that the queue has used in the current event loop iteration. */
@@ -65,8 +65,8 @@ export class CallScheduler {
   readonly #waiting = new Set<ScheduledQueue>();
   #charged: ScheduledQueue[] = [];
   /**
-   * Time that all queues have used since the budgets were last reset. They are reset only after a budget has run out
-   * or a queue has had to wait, which saves a timer in the event loop iterations in which neither happens.
+   * Time that all queues have used since the budgets were last reset. The budgets are reset only after a budget has run
+   * out or a queue has had to wait. All other event loop iterations therefore need no timer.
    */
   #spentMs = 0;
   #hostMs = HOST_MS;
@@ -80,7 +80,10 @@ export class CallScheduler {
    */
   #scheduledMs: TimeMs | undefined;
   #hasAccepted = false;
-  /** When queued calls began their current pause, which lets the host accept new connections (see `onAccepted`). */
+  /**
+   * The time at which queued calls began their current pause. The pause lets the host accept new connections (see
+   * `onAccepted`).
+   */
   #skippingSinceMs: TimeMs | undefined;
 
   constructor(env: Pick<Env, "now" | "timers">, silenceMaxMs: () => number = () => Number.POSITIVE_INFINITY) {
@@ -140,8 +143,8 @@ export class CallScheduler {
   }
 
   /**
-   * Excludes a time slice from the measured duration of the event loop iteration, from which the next budgets are
-   * computed. Otherwise calls and background work would lengthen each other's time slices.
+   * Excludes a time slice from the measured duration of the event loop iteration. The next budgets are computed from
+   * that duration, so without this exclusion, calls and background work would lengthen each other's time slices.
    */
   exclude(sliceMs: number): void {
     if (this.#scheduledMs !== undefined) this.#scheduledMs += sliceMs;

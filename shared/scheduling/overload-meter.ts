@@ -17,8 +17,8 @@ const HOT_SHARDS_MAX = 5;
 /** An overload report lists a shard only if its load is at least this fraction of the busiest shard's load. */
 const HOT_SHARE = 0.2;
 /**
- * Maximum number of shards in a `Tally`. Clients report the shard ids of the calls that they rejected, and bogus ids
- * must not exhaust the memory.
+ * Maximum number of shards in a `Tally`. When clients reject calls themselves, they report the shard ids of those
+ * calls, and bogus ids must not exhaust the memory.
  */
 const SHARDS_MAX = 4_096;
 
@@ -41,7 +41,9 @@ interface Second {
 
 /** Records the time in application code and the rejected calls of each shard, and tells if the host is overloaded. */
 export class OverloadMeter {
-  /** Rejected calls since the start of the host, by who rejected them. */
+  /**
+   * The number of calls rejected since the host started, counted separately for rejections by the host and by clients.
+   */
   readonly rejected = { host: 0, client: 0 };
   /** The time that the calls of this host have spent in application code since its start. */
   applicationMs = 0;

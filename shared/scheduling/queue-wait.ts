@@ -2,9 +2,9 @@
  * Measures one queue of calls, and decides which calls are rejected because they would not be answered in time.
  *
  * A burst and a sustained overload look the same at first, and the cost of a waiting call is unknown. So the estimate
- * errs towards accepting: it uses the highest recent throughput. And an estimate alone never rejects a call: calls must
- * actually have waited for most of that call's timeout, in several consecutive samples. A burst that can be served in
- * time, one slow call or an election therefore causes no rejection.
+ * errs towards accepting: it uses the highest recent throughput. And an estimate alone never rejects a call: in several
+ * consecutive samples, earlier calls must actually have waited for most of the new call's timeout. A burst that can be
+ * served in time, one slow call or an election therefore causes no rejection.
  *
  * After a rejection the queue is *shedding* load: it trusts the average throughput, rejects early, and keeps a margin.
  * Without the margin, every accepted call would finish just around its deadline, and many would be applied although
@@ -39,12 +39,16 @@ const MEAN_KEPT = 0.85;
  */
 const SHEDDING_WAIT_SHARE = 0.4;
 /**
- * While the queue is shedding load, a call runs only if its remaining time exceeds two bounds. The first is this
- * fraction of its timeout. The second is the time that the call needs: `SHEDDING_FINISHES` times the usual time to
- * finish, plus `REPLY_MS` for the answer to reach the caller.
+ * While the queue is shedding load, a call runs only if its remaining time exceeds both this fraction of its timeout
+ * and the time that the call needs (see `SHEDDING_FINISHES`).
  */
 const SHEDDING_MARGIN = 1 / 4;
+/**
+ * While the queue is shedding load, a call is assumed to need this multiple of the usual time to finish, plus
+ * `REPLY_MS`.
+ */
 const SHEDDING_FINISHES = 2;
+/** The time allowed for an answer to reach the caller. */
 const REPLY_MS = 25;
 /**
  * Weight of the newest measurement in `#finishMs`, the moving average of the time from a call's start to its answer.
@@ -62,8 +66,8 @@ export class QueueLoadShedder {
   readonly #shardId: ShardId;
   #samples: readonly Sample[] = [];
   /**
-   * For each field, the lowest value in the last `SAMPLES` samples; undefined unless calls have waited in all of those
-   * samples.
+   * Each field holds its lowest value among the last `SAMPLES` samples. The estimate is defined only if calls have
+   * waited in all of those samples.
    */
   #estimate: Sample | undefined;
   #estimatedMs: TimeMs = 0;
@@ -79,7 +83,7 @@ export class QueueLoadShedder {
    * this value, so that rejecting calls with short timeouts does not also shed a burst of calls with long timeouts.
    */
   #shedTimeoutMs = 0;
-  /** Rejections share one error, because creating it costs more than a cheap call. */
+  /** All rejections share one error object, because creating an error costs more than running a cheap call. */
   #error: OpError | undefined;
 
   constructor(meter: OverloadMeter, shardId: ShardId) {
@@ -87,7 +91,10 @@ export class QueueLoadShedder {
     this.#shardId = shardId;
   }
 
-  /** True if calls have been waiting for long enough to estimate the wait. While false, `exceeds` is always false. */
+  /**
+   * True if calls have been waiting for long enough to estimate the wait. While this getter is false, `exceeds` always
+   * returns false.
+   */
   get isBacklogged(): boolean {
     return this.#estimate !== undefined;
   }
@@ -115,8 +122,8 @@ export class QueueLoadShedder {
 
   /**
    * Discards the measurements. Call this when the queue is empty, because the next backlog may consist of different
-   * calls. While the queue is shedding load the estimate is kept, or a whole new backlog would be accepted each time
-   * that the queue runs empty.
+   * calls. While the queue is shedding load, the estimate is kept. Without the estimate, the queue would accept a whole
+   * new backlog each time that it runs empty.
    */
   reset(nowMs: TimeMs): void {
     this.#sinceMs = undefined;
@@ -127,7 +134,7 @@ export class QueueLoadShedder {
     this.#estimate = undefined;
   }
 
-  /** True if a new call with `ahead` calls before it would wait for longer than its timeout allows. */
+  /** True if a new call would wait for longer than its timeout allows. `ahead` is the number of calls before it. */
   exceeds(ahead: number, timeoutMs: number, nowMs: TimeMs): boolean {
     const estimate = this.#estimate;
     if (estimate === undefined || nowMs - this.#estimatedMs > SHEDDING_TIMEOUTS * timeoutMs) return false;
@@ -148,8 +155,8 @@ export class QueueLoadShedder {
   /** Counts rejected calls, and returns their error. */
   reject(calls: number, timeoutMs: number, nowMs: TimeMs): OpError {
     const shedTimeoutMs = this.#sheds(this.#shedTimeoutMs, nowMs) ? this.#shedTimeoutMs : 0;
-    // Shedding lasts for a multiple of `#shedTimeoutMs` after `#rejectedMs`. Callers with short timeouts must not
-    // prolong the shedding of callers with long ones, so their rejections do not move `#rejectedMs`.
+    // Shedding lasts for a multiple of `#shedTimeoutMs` after `#rejectedMs`. Rejecting a call with a short timeout does
+    // not move `#rejectedMs`, because it must not prolong the shedding of calls with long timeouts.
     if (timeoutMs >= shedTimeoutMs / 2) {
       this.#shedTimeoutMs = Math.max(timeoutMs, shedTimeoutMs);
       this.#rejectedMs = nowMs;

@@ -1,6 +1,7 @@
 /**
- * A queue for one kind of application jobs of one shard, such as its queries. Jobs run in order, in the time slices
- * that the host grants (call-slices.ts). A job that cannot run before its deadline is rejected (queue-wait.ts).
+ * A queue that holds one kind of application job for one shard, such as the shard's queries. Jobs run in order, in the
+ * time slices that the host grants (call-slices.ts). A job that cannot run before its deadline is rejected
+ * (queue-wait.ts).
  *
  * Invariants:
  * - Each call of a job either runs or is rejected, never both.
@@ -14,7 +15,7 @@ import type { ShardId, TimeMs } from "../types/ids.js";
 import type { CallScheduler, ScheduledQueue } from "./call-slices.js";
 import { QueueLoadShedder } from "./queue-wait.js";
 
-/** Interval at which the jobs behind the first one are checked for their deadline and signal. */
+/** How often the queue checks the deadlines and abort signals of the jobs that wait behind the first job. */
 const SWEEP_MS = 50;
 
 /** The deadline and the abort signal of a job in a `ShardQueue`. */
@@ -37,15 +38,18 @@ export interface Job {
   readonly limit: JobLimit | undefined;
   /** The number of calls in this job that have not run yet. */
   readonly left: number;
-  /** Runs at least one call, and more until `endMs`. If it returns a promise, the queue pauses until that resolves. */
+  /**
+   * Runs at least one call, and keeps running calls until `endMs`. If this method returns a promise, the queue pauses
+   * until the promise resolves.
+   */
   run(endMs: TimeMs): Promise<unknown> | undefined;
   /** Fails the calls that have not run. */
   reject(error: OpError): void;
 }
 
 /**
- * A function (gate) that delays a query until there is memory for its answer. The gate calls `find`, which runs the
- * query: usually before the gate returns, and never if the gate rejects the query.
+ * A function that delays a query until there is memory for the query's answer. This gate runs the query by calling
+ * `find`, usually before the gate returns. If the gate rejects the query, it never calls `find`.
  */
 export type MemoryGate = <T>(find: () => T | Promise<T>) => Promise<T>;
 

@@ -17,8 +17,8 @@ export type SteppedComputation<T> = Generator<void, T, undefined>;
 export type NextStep = () => Promise<void> | undefined;
 
 /**
- * The key of a method that hashes the state in small steps. If a state machine has this method, as the state machine of
- * objects does, the host calls it instead of `getHash`, which would read the whole state in one step.
+ * The key of a method that hashes the state in small steps. If a state machine has this method, the host calls it
+ * instead of `getHash`, which would read the whole state in one step. The state machine of objects has this method.
  */
 export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
 

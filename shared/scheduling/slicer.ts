@@ -8,7 +8,8 @@
  * A round runs the timers and handles the input that has arrived, so its length tells how busy the process is. Slices
  * grow with the rounds, and an idle process gives the slices nearly all its time.
  *
- * Application code that callers wait for runs as part of the rounds, and has a separate budget in each round (`calls`).
+ * Application code that callers wait for runs as part of the rounds, and has a separate budget in each round (see
+ * `TimeSlicer.calls`).
  *
  * Invariants:
  * - Waiting computations get their share of the time (`SHARES`), however long the rounds are, so that a repair
@@ -23,7 +24,8 @@ import { CallScheduler } from "./call-slices.js";
 import type { SteppedComputation } from "./sliced.js";
 
 /**
- * The priority of a long computation. It is `urgent` if callers wait for it, or a shard lacks a replica until it ends.
+ * The priority of a long computation. A computation is `urgent` if callers wait for it, or if a shard lacks a replica
+ * until the computation ends.
  */
 export type Priority = "urgent" | "background";
 
@@ -32,8 +34,8 @@ const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.
 const SLICE_MIN_MS = 1;
 /**
  * A time slice may always take this fraction of `silenceMaxMs`, the longest time that the process may go without
- * sending heartbeats. That holds even if the rest of the event loop iteration already uses up the limit, so long
- * computations always make progress.
+ * sending heartbeats. The slice gets this time even if the rest of the event loop iteration already uses up
+ * `silenceMaxMs`, so long computations always make progress.
  */
 const GUARANTEED_SHARE = 1 / 32;
 /**
@@ -48,7 +50,7 @@ const FORGET_MS = 1_000;
  * nearly idle process has short iterations, and so pauses only briefly.
  */
 const PAUSE_ROUNDS = 8;
-/** The maximum number of waiting jobs that one time slice resumes, provided that they end quickly. */
+/** One time slice resumes up to this many waiting jobs, provided that the jobs end quickly. */
 const JOBS_MAX = 32;
 /**
  * In a simulation the clock does not advance during a time slice. The slice then ends after this many steps, so that
@@ -71,7 +73,9 @@ export class TimeSlicer {
   #endedMs = 0;
   #meanRoundMs = 0;
   #longestRoundMs = 0;
-  /** While jobs of both priorities are waiting: how far the urgent jobs are ahead of their share of the time. */
+  /**
+   * How far the urgent jobs are ahead of their share of the time. It applies while jobs of both priorities are waiting.
+   */
   #urgentLeadMs = 0;
 
   constructor(env: Pick<Env, "now" | "timers" | "metrics">, silenceMaxMs: number) {
@@ -201,8 +205,8 @@ export class TimeSlicer {
 
   /**
    * Measures the event loop iteration that followed the last time slice. Short iterations, or one long step, can leave
-   * background jobs far above their share of the time. They must then skip the next slice, and this method returns how
-   * long to pause. Otherwise it returns undefined.
+   * background jobs far above their share of the time. The background jobs must then skip the next slice, and this
+   * method returns how long they pause. If they need not skip a slice, it returns undefined.
    */
   #measureRound(): number | undefined {
     const lastMs = this.#lastMs;

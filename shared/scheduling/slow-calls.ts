@@ -39,8 +39,8 @@ export class SlowCallLogger {
 
   log(call: SlowCall, nowMs: number): void {
     const hasBlocked = call.runMs >= SLOW_RUN_MS;
-    // Log lines are rate-limited by key. The many calls that only waited share one key, so that they never suppress the
-    // line about the slow call that delayed them.
+    // Log lines are rate-limited by key. The many calls that only waited share one key, so that their log lines never
+    // suppress the line about the slow call that delayed them.
     const leftOut = this.#budget.take(hasBlocked ? `${call.type}.${call.method}` : "waited", nowMs);
     if (leftOut === undefined) return;
     const fields = leftOut === 0 ? call : { ...call, leftOut };

@@ -26,7 +26,7 @@ export function parseDuration(text: string): number | undefined {
   return Number.isSafeInteger(ms) ? ms : undefined;
 }
 
-/** 5000 → "5s", with the largest unit that needs no fraction. */
+/** Formats a duration in the largest unit that needs no fraction. For example, 5000 becomes "5s". */
 export function durationText(ms: number): string {
   for (const unit of ["d", "h", "m", "s"]) {
     const factor = MS[unit] ?? 1;
@@ -35,14 +35,14 @@ export function durationText(ms: number): string {
   return `${ms}ms`;
 }
 
-/** A time span for people, as a whole number of one unit: "40 s", "100 min", "5 h", "3 days". */
+/** Formats a time span for display, as a whole number of one unit: "40 s", "100 min", "5 h", "3 days". */
 export function spanText(ms: number, round: (value: number) => number = Math.round): string {
   if (ms < 90_000) return `${Math.max(0, round(ms / 1_000))} s`;
   if (ms < 2 * 3_600_000) return `${round(ms / 60_000)} min`;
   return ms < 2 * 86_400_000 ? `${round(ms / 3_600_000)} h` : `${round(ms / 86_400_000)} days`;
 }
 
-/** An age in a table, where small differences matter: 1500 → "1.5 s". */
+/** Formats an age for a table, where small differences matter. For example, 1500 becomes "1.5 s". */
 export function ageText(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;

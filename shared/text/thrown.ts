@@ -1,15 +1,17 @@
 /**
  * Describes a value that an application has thrown: its message, `code` and `status`, and the same for its causes.
  *
- * Invariants: nothing here throws, whatever getters and proxies do, and every result has a limited size. Only the
- * properties named in this file are followed, because the error of an HTTP client may contain the whole request,
- * including secret keys.
+ * Invariants: no function in this file throws, regardless of what the value's getters and proxies do. Every result has
+ * a limited size. Only the properties named in this file are followed, because the error of an HTTP client may contain
+ * the whole request, including secret keys.
  */
 import { isError } from "../kinds.js";
 
 /** Maximum number of errors in one description, counting the thrown error, its causes and AggregateError members. */
 export const DESCRIBED_ERRORS_MAX = 8;
-/** Maximum number of members that are shown of one AggregateError, so that its cause also fits. */
+/**
+ * A description shows at most this many members of one AggregateError, so that the AggregateError's cause also fits.
+ */
 const MEMBERS_MAX = 3;
 /** Maximum number of causes that are visited in search of the root cause. */
 const DEPTH_MAX = 100;
@@ -20,7 +22,8 @@ const REASONS = ["message", "reason", "detail", "description", "error_descriptio
 const UNREADABLE = "a value that cannot be converted to a string";
 
 /**
- * One error of a description, with the text that goes before and after its message. Only the message is shortened.
+ * One of the errors in a description, with the text that goes before and after its message. Only the message is
+ * shortened.
  */
 interface Link {
   readonly before: string;
@@ -55,7 +58,7 @@ export function describeThrown(thrown: unknown, charsMax: number): string {
   );
 }
 
-/** The stack trace as the engine wrote it; empty if there is none. */
+/** Returns the stack trace as the JavaScript engine wrote it, or an empty string if there is none. */
 export function stackOf(thrown: unknown): string {
   const stack = read(thrown, "stack");
   return typeof stack === "string" ? stack : "";
@@ -154,8 +157,8 @@ function codesOf(thrown: unknown): (readonly [string, string | number])[] {
 }
 
 /**
- * Returns the cause of a thrown value. For a value that is not an Error, the property `error` also counts: applications
- * often throw the body of an HTTP error response unchanged, and such bodies keep the reason there.
+ * Returns the cause of a thrown value. If the value is not an Error, its property `error` also counts as a cause:
+ * applications often throw the body of an HTTP error response unchanged, and such bodies keep the reason there.
  */
 function causeOf(thrown: unknown): unknown {
   return read(thrown, "cause") ?? (isErrorSafely(thrown) ? undefined : read(thrown, "error")) ?? undefined;

@@ -25,7 +25,7 @@ export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMateria
 /**
  * Reads the certificate files immediately, and returns an object that can reload them when they change. Throws
  * DL_ERR_INVALID_CONFIG, which names the file and what is expected. `name` is the name or address by which peers reach
- * this process; a warning is logged if the certificate lacks it.
+ * this process; a warning is logged if the certificate does not contain `name`.
  */
 export function openCertificates(
   files: ClientCertificateFiles,

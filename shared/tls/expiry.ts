@@ -8,7 +8,7 @@ import type { WatchEnv } from "./watched.js";
 const METRIC = "drumline_certificate_expiry_timestamp_seconds";
 const HELP = 'When the certificate of this process (certificate="own") or its CA (certificate="ca") expires';
 
-/** Tracks when the certificate of this process and its CA expire, also across renewals. */
+/** Tracks the expiry times of this process's certificate and of its CA, and updates them after a renewal. */
 export class CertificateExpiryWatch {
   readonly #certificates: Certificates;
   readonly close: () => void;

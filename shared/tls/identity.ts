@@ -1,7 +1,7 @@
 /**
  * Derives the caller's role from a certificate. The certificate of a host or master is valid both as a server and as a
- * client certificate (extendedKeyUsage serverAuth and clientAuth). All other callers have client certificates, whose
- * subject may name a role in an organizational unit.
+ * client certificate (extendedKeyUsage serverAuth and clientAuth). All other callers have client certificates. The
+ * subject of a client certificate may name a role in its organizational unit (OU) field.
  *
  * Invariant: a client certificate never allows its owner to act as a host or master.
  */
@@ -57,8 +57,8 @@ export function isHostCertificate({ ext_key_usage: purposes }: Pick<Shown, "ext_
 }
 
 /**
- * Returns the identity of a certificate, whose chain must already be verified. Undefined if an organizational unit has
- * the role prefix, but names no valid role, or if several roles are named.
+ * Returns the identity of a certificate, whose chain must already be verified. Returns undefined if the certificate
+ * names several roles, or if an organizational unit starts with `UNIT_PREFIX` but names no valid role.
  */
 export function callerOf(certificate: Shown): Caller | undefined {
   const { CN, OU } = certificate.subject;

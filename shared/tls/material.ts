@@ -27,7 +27,7 @@ export interface MutualTls extends CertificateFiles {
   readonly checkHostName?: boolean;
 }
 
-/** PEM files of a client. It needs no certificate if it uses a token. */
+/** The PEM files of a client. A client that uses a token needs no certificate. */
 export type ClientCertificateFiles = Pick<CertificateFiles, "caFile"> & Partial<CertificateFiles>;
 
 type Pem = WatchedFileContents<keyof ClientCertificateFiles>;
@@ -80,7 +80,7 @@ export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): Tls
     cert === undefined || key === undefined ? undefined : { chain: certificatesOf("certFile", certFile, cert), key };
   const validTo = own === undefined ? undefined : checkOwn(own, authorities, options).validTo;
   // Serialize the parsed certificates instead of passing on the file. If the line break between two certificates is
-  // missing, OpenSSL silently stops after the first, although the validation above has read both.
+  // missing, OpenSSL silently stops after the first certificate, although the validation above has read both.
   const checked = own === undefined ? {} : { cert: pemOf(own.chain), key: own.key };
   const pem: PemOptions = { ca: pemOf(authorities), minVersion: TLS_MIN, ...checked };
   try {
@@ -125,8 +125,8 @@ export function hasRemovedCa(after: Pick<TlsMaterial, "pem">, before: Pick<TlsMa
 }
 
 /**
- * Returns the intermediate CAs of a peer's certificate, which must come from `getPeerCertificate(true)`. The root is
- * not included.
+ * Returns the intermediate CAs of a peer's certificate. The certificate must come from `getPeerCertificate(true)`. The
+ * root is not included.
  */
 export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certificate[] {
   const issuers: X509Certificate[] = [];
@@ -152,7 +152,7 @@ export function isTrusted(
   { pem }: Pick<TlsMaterial, "pem">,
 ): boolean {
   const authorities = certificatesOf("caFile", "", pem.ca);
-  // All paths count, because an intermediate CA may have certificates from both the old and the new root.
+  // Follow every path of issuers, because an intermediate CA may have certificates from both the old and the new root.
   const reached = [new X509Certificate(raw)];
   for (const one of reached) {
     if (isSignedBy(one, [], authorities)) return true;
@@ -234,7 +234,10 @@ function checkOwn(
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
 
-/** Parses all certificates in a PEM file. Throws DL_ERR_INVALID_CONFIG, which names the option `name` and `path`. */
+/**
+ * Parses all certificates in a PEM file. Throws DL_ERR_INVALID_CONFIG, with `name` (the option) and `path` in its
+ * message.
+ */
 export function certificatesOf(name: string, path: string, pem: Buffer): X509Certificate[] {
   const texts = pem.toString("latin1").match(PEM_CERTIFICATE) ?? [];
   if (texts.length === 0) throwInvalidFile(name, path, "holds no certificate", "PEM certificates");

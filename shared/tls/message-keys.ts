@@ -31,7 +31,10 @@ interface Own {
   readonly authorities: readonly X509Certificate[];
 }
 
-/** Maximum number of cached verified certificates. It allows one for each process of the largest deployment. */
+/**
+ * The maximum number of verified certificates in the cache. The limit allows one certificate for each process of the
+ * largest deployment.
+ */
 const TRUSTED_MAX = 16_384;
 /** DER tag of the version field, which certificates of version 1 do not have. */
 const VERSION_TAG = 0xa0;
@@ -137,8 +140,8 @@ function checkChain(
 }
 
 /**
- * Returns a certificate's name for messages. Node gives no `subject` for a certificate whose names are only in
- * subjectAltName, as cert-manager issues them.
+ * Returns a certificate's name, for use in error messages. Node gives no `subject` for a certificate whose names are
+ * only in subjectAltName. cert-manager issues such certificates.
  */
 function nameOf({ subject, subjectAltName }: Partial<X509Certificate>): string {
   if (!subject) return subjectAltName ?? "a holder without a name";
@@ -164,8 +167,8 @@ function isForHosts(purposes: readonly string[]): boolean {
 }
 
 /**
- * True for a self-signed X.509 version 1 certificate. Some tools create CAs of that version, which has no field that
- * marks a CA. OpenSSL also accepts them as roots.
+ * True for a self-signed X.509 version 1 certificate. Version 1 has no field that marks a CA, but some tools create CA
+ * certificates of that version. OpenSSL accepts such certificates as roots too.
  */
 function isVersion1({ raw, subject, issuer }: X509Certificate): boolean {
   const contentOf = (at: number): number => at + 2 + ((raw[at + 1] ?? 0) > 127 ? (raw[at + 1] ?? 0) & 127 : 0);

@@ -11,8 +11,8 @@ import { hasRemovedCa, intermediatesOf, isTrusted, type TlsMaterial } from "./ma
 /** How often expiry is checked. */
 const REVIEW_MS = 5_000;
 /**
- * An open connection may outlive its certificate by this time, because the peer needs up to 10 seconds to load a
- * renewed file, and cannot reconnect until then.
+ * A connection may stay open for this long after the peer's certificate expires, because the peer needs up to 10
+ * seconds to load a renewed file, and cannot reconnect until then.
  */
 const GRACE_MS = 10_000;
 

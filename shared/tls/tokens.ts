@@ -1,6 +1,6 @@
 /**
- * Tokens identify people and programs without a certificate. They are in a file that other users must not be able to
- * read:
+ * Tokens identify people and programs that have no certificate. The tokens are stored in a file that other users must
+ * not be able to read:
  *
  *   # role  name  token
  *   read  grafana  0b71c1…
@@ -18,7 +18,7 @@ const TOKEN_CHARS_MIN = 32;
 /** Forbidden permission bits. The group may read the file, because Kubernetes mounts secrets with this permission. */
 const FORBIDDEN_MODE = 0o027;
 
-/** Callers by the hash of their token. */
+/** Maps the hash of each token to the caller that owns the token. */
 export type TokenTable = ReadonlyMap<string, Caller>;
 /** The tokens from the token file, which is reloaded when it changes. */
 export type Tokens = WatchedFiles<"tokenFile", TokenTable>;
@@ -42,8 +42,8 @@ export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
 }
 
 /**
- * Returns the owner of the token; undefined if it is unknown. Looks the token up by hash, so timing reveals nothing
- * about it.
+ * Returns the owner of the token; undefined if it is unknown. Looks the token up by hash, so the lookup time reveals
+ * nothing about the token.
  */
 export function callerForToken(token: string, table: TokenTable): Caller | undefined {
   return table.get(hashOf(token));

@@ -2,7 +2,7 @@
  * A value that is derived from files, which may change while the process runs. While the value has subscribers (see
  * `follow`), the files are read every ten seconds, and new contents replace the value. Invalid contents leave the value
  * unchanged, because a renewal may have written only some of the files so far. Invalid contents are validated again at
- * every poll, because the cause may lie outside them, such as file permissions or the clock.
+ * every poll, because the problem may lie elsewhere, for example in the file permissions or the clock.
  */
 
 import { readFileSync, statSync } from "node:fs";
@@ -20,7 +20,7 @@ const HELP = "1 while changed certificate or token files are unusable, so their 
 /** The part of an Env that is needed to watch certificate and token files. */
 export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
 
-/** File paths by the name of their option; undefined if an option is not given. */
+/** Maps the name of each option to its file path. The path is undefined if the option is not given. */
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
 /** The contents of the watched files, by the name of their option; undefined for a file that is absent. */
 export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
@@ -34,7 +34,7 @@ export interface FileState {
 
 /** Options of `WatchedFiles`: which files to watch, and how to create the value from them. */
 export interface WatchOptions<Name extends string, T> {
-  /** What the files hold, for messages and as the label of the metric. */
+  /** What the files contain. This word appears in messages, and as the label of the metric. */
   readonly kind: "certificates" | "tokens";
   readonly paths: Paths<Name>;
   readonly env: WatchEnv;

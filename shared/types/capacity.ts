@@ -20,9 +20,12 @@ export interface WriteRefusal {
    * means the process's memory outside the heap.
    */
   readonly cause: "log" | "disk" | "heap" | "memory";
-  /** The host of another member whose heap or memory is full. Empty if the cause is on the replica's own host. */
+  /**
+   * If the heap or memory of another member's host is full, this is the id of that host. Empty if the cause is on the
+   * replica's own host.
+   */
   readonly peerId: HostId;
-  /** False if the replica also refuses entries from a leader on another host. */
+  /** True if the replica still accepts entries from a leader on another host. */
   readonly takesEntries: boolean;
 }
 
@@ -32,7 +35,10 @@ export interface CallDeadline {
   readonly deadlineMs: TimeMs;
 }
 
-/** Tells which writes a shard accepts. The code that runs objects checks it before it calls application code. */
+/**
+ * Tells which writes a shard accepts. The code that runs objects consults this interface before calling application
+ * code.
+ */
 export interface ShardCapacity {
   accepts(): AcceptedWrites;
   /**
@@ -45,11 +51,11 @@ export interface ShardCapacity {
   /** False while the log is so busy that a write of this size must wait before it is appended. */
   fitsInLog(call: CallDeadline, bytes: number, nowMs: TimeMs): boolean;
   /**
-   * Counts outcomes that are about to be proposed as in flight, so that `fitsInLog` includes them. A negative size
-   * releases the reservation.
+   * Reserves `bytes` for outcomes that are about to be proposed. The bytes then count as in flight, so that `fitsInLog`
+   * includes them. A negative size releases the reservation.
    */
   reserveLog(bytes: number): void;
-  /** Calls `resume` whenever capacity may have been freed, until it returns false. */
+  /** Calls `resume` whenever capacity may have been freed, until `resume` returns false. */
   wait(resume: () => boolean): void;
 }
 
@@ -57,8 +63,9 @@ export interface ShardCapacity {
 export const SMALL_WRITE_BYTES = 64 * 1024;
 
 /**
- * The error for a write that exceeds the budget of bytes in flight, and does not wait or reaches its deadline while
- * waiting. A write may also get this error if the queue of waiting writes is full.
+ * Returns the error for a write that exceeds the budget of bytes in flight. The write gets this error if it does not
+ * wait, or if it reaches its deadline while waiting. A write may also get this error if the queue of waiting writes is
+ * full.
  */
 export function inFlightLimitError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "the writes in flight would not fit into the heap of this host");
@@ -83,7 +90,7 @@ export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
 /**
  * The key of a method of the objects' state machine. The method returns true if the state machine's file can take
  * writes without growing. Only state machines with this method are restricted to deletions while the disk reserve is in
- * use. The others keep writing until the log is full.
+ * use. Other state machines keep writing until the log is full.
  */
 export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
 

@@ -72,8 +72,8 @@ export function changedPageBytes(changes: number, storeBytes: number): number {
 }
 
 /**
- * Estimates the bytes that LMDB copies when it loads one record of a snapshot, whose keys are in ascending order. A
- * value that spans several pages does not count, because LMDB does not keep its copy.
+ * Estimates the bytes that LMDB copies when it loads one record of a snapshot. A snapshot's keys are in ascending
+ * order. A value that spans several pages does not count, because LMDB does not keep its copy.
  */
 export function loadedPageBytes(keyBytes: number, valueBytes: number): number {
   return RECORD_BYTES + keyBytes + (valueBytes > PAGE_BYTES ? 0 : valueBytes);

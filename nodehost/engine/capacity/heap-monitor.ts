@@ -1,6 +1,7 @@
 /**
- * Keeps the shards of a host from exhausting a heap. It measures the heap of this process, and while the heap is full,
- * it notifies the hosts of the other members, because every replica has to store what a shard accepts. Needs no master.
+ * Keeps the shards of a host from exhausting a heap. The monitor measures the heap of this process. While the heap is
+ * full, the monitor notifies the hosts of the other members, because every replica has to store what a shard accepts.
+ * No master is needed.
  *
  * Invariants:
  * - A heap counts as full only if it is measured as full after a garbage collection. Estimates decide when to collect,
@@ -8,7 +9,7 @@
  * - The caches of decoded objects use only heap that nothing else needs. They never make a heap count as full, not even
  *   in reports.
  * - A process whose Uint8Arrays fill its memory (process-memory.ts) is treated like one with a full heap.
- * - No member is stopped or delayed. Only new writes, and new replicas that have no vote yet, are refused.
+ * - No member is stopped or delayed. The only things refused are new writes, and new replicas that have no vote yet.
  */
 import type { Gauge, Heap, TimerHandle } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -59,22 +60,23 @@ const WARNING_GAP = 0.05;
 const DENSITY = { assumed: 2, max: 16 };
 /**
  * Limits for the caches of decoded objects, as fractions of the heap limit. The caches may fill the heap up to `upTo`.
- * While the heap is not full, they may always use `least`.
+ * While the heap is not full, the caches may always use the fraction `least`.
  */
 const DECODED = { upTo: 0.6, least: 1 / 32 };
 
 /**
  * Limits for writes in flight. The free heap is what remains until the heap counts as full. The writes may use the
- * fraction `share` of the free heap, but at least the fraction `least` of the whole heap. The remainder is for the
- * entries of leaders on other hosts, and for values that need more heap than their encoded size. Once the estimated
- * heap use reaches the fraction `heldFrom`, all writes wait for the next garbage collection.
+ * fraction `share` of the free heap, but at least the fraction `least` of the whole heap. The rest of the free heap is
+ * for the entries of leaders on other hosts, and for values that need more heap than their encoded size. Once the
+ * estimated heap use reaches the fraction `heldFrom`, all writes wait for the next garbage collection.
  */
 const IN_FLIGHT = { share: 1 / 8, least: 1 / 128, heldFrom: 0.87 };
 
 /** The limit that a host is close to: V8's heap limit, or the memory limit of the process. */
 type Limit = "heap" | "memory";
 /**
- * The advice in error messages for each limit. `either` is for peers, which do not say which limit they have reached.
+ * The advice in error messages for each limit. The text `either` is used for peers, because peers do not say which
+ * limit they have reached.
  */
 const RAISE = {
   heap: "raise --max-old-space-size",
@@ -132,11 +134,9 @@ export class HeapMonitor {
   /** Live heap at the last garbage collection, including fragmentation and excluding the caches of decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
-  /**
-   * The heap bytes attributed to each custom state machine at the last garbage collection. `#density` is the heap use
-   * of these state machines per byte of their snapshots.
-   */
+  /** The heap bytes attributed to each custom state machine at the last garbage collection. */
   readonly #opaqueBytes = new WeakMap<HostedReplica, number>();
+  /** The heap use of the custom state machines, per byte of their snapshots. */
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Set while this host's heap or memory is full. */
@@ -185,9 +185,9 @@ export class HeapMonitor {
   // Writes.
 
   /**
-   * Returns a host that has a copy of the shard's data, and whose heap or memory is full; undefined if there is none.
-   * Always undefined for a state machine that does not report its memory use, because Drumline cannot tell whether its
-   * commands add data.
+   * Among the hosts that have a copy of the shard's data, returns one whose heap or memory is full. Returns undefined
+   * if there is no such host. The result is always undefined if the state machine does not report its memory use,
+   * because Drumline cannot tell whether that state machine's commands add data.
    */
   fullOf(replica: HostedReplica): FullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
@@ -203,7 +203,7 @@ export class HeapMonitor {
 
   /**
    * The maximum size of the writes in flight on this host (write-budget.ts). It is 0 while the heap seems to be full,
-   * until a garbage collection has measured it.
+   * until a garbage collection has measured the heap.
    */
   get writeBytesMax(): number {
     return this.#writeBytesMax;
@@ -215,8 +215,8 @@ export class HeapMonitor {
   }
 
   /**
-   * Records finished writes. Once they add up to the write budget, checks the heap immediately, because large writes
-   * can fill it between two ticks.
+   * Records finished writes. Once their sizes add up to the write budget, this method checks the heap immediately,
+   * because large writes can fill the heap between two ticks.
    */
   onWritten(bytes: number): void {
     this.#writtenBytes += bytes;
@@ -261,14 +261,15 @@ export class HeapMonitor {
     return expected?.replicaId === replicaId ? expected.start.signal : undefined;
   }
 
-  /** The replica has stopped, or could not start. */
+  /** Called when the shard's replica has stopped, or could not start. */
   ended(shardId: ShardId): void {
     this.#newReplicas.delete(shardId);
   }
 
   /**
    * Among the new replicas whose data does not fit into the heap, abandons the one that started last. Returns true if a
-   * replica was abandoned. Its data is then freed, so the heap is emptier than the last measurement says.
+   * replica was abandoned. The abandoned replica's data is then freed, so the heap is emptier than the last measurement
+   * says.
    */
   #giveUpForHeap(isFull: boolean): boolean {
     const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
@@ -327,7 +328,9 @@ export class HeapMonitor {
     };
   }
 
-  /** Estimates the heap use of a replica of the shard; 0 if it uses none, or that is not known. */
+  /**
+   * Estimates the heap use of a replica of the shard; 0 if the replica uses no heap, or if its heap use is not known.
+   */
   bytesOf(shardId: ShardId): number {
     const replica = this.#heap && this.#parts.replicas.get(shardId);
     return replica === undefined ? 0 : (ownBytesOf(replica) ?? this.#opaqueBytesOf(replica));
@@ -340,7 +343,7 @@ export class HeapMonitor {
     for (const [target, { untilMs }] of this.#fullPeers) if (nowMs >= untilMs) this.#fullPeers.delete(target);
     if (this.#full !== undefined) this.#wasFullMs = nowMs;
     // Tell the peers repeatedly whether the heap is full, because a notification may be lost. Continue for a while
-    // after the heap has stopped being full, so that they learn that too.
+    // after the heap has stopped being full, so that the peers learn of the change.
     if (nowMs - this.#wasFullMs < PEER_FULL_MS && nowMs - this.#toldMs >= TELL_MS) this.#tell();
     if (this.#heap === undefined) return;
     this.#review(nowMs, this.#writtenBytes > 0);
@@ -483,7 +486,8 @@ export class HeapMonitor {
   }
 
   /**
-   * Attributes the heap that neither Node nor Drumline uses to the custom state machines, in proportion to their sizes.
+   * Takes the heap use that belongs to neither Node nor Drumline, and divides it among the custom state machines in
+   * proportion to their sizes.
    */
   #shareOut(liveBytes: number): void {
     const opaque = [...this.#parts.replicas.values()].filter((replica) => ownBytesOf(replica) === undefined);

@@ -1,7 +1,7 @@
 /**
  * Delays ("holds") the proposals of one replica before they enter the log, so that a burst is delayed and not rejected.
- * They wait for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A held
- * proposal has not reached the log, so every failure here has the outcome `rejected`.
+ * The proposals wait for the write budget (write-budget.ts), or until the log is short enough (common/log-window.ts). A
+ * held proposal has not reached the log, so every failure here has the outcome `rejected`.
  *
  * Invariant: proposals leave in the order of their arrival.
  */
@@ -28,9 +28,9 @@ export type ProposalDelayReason = "memory" | "backlog" | "stall";
 type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
- * Maximum size of the proposals that wait for the log (`backlog` or `stall`). It is larger than the usual limit of the
- * queue: admission control then keeps the log short (common/log-window.ts), so the waiting proposals may use the memory
- * that the log does not need.
+ * Maximum size of the proposals that wait for the log (`backlog` or `stall`). This maximum is larger than the usual
+ * limit of the queue. While proposals wait for the log, admission control keeps the log short (common/log-window.ts),
+ * so the waiting proposals may use the memory that the log does not need.
  */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.proposalQueueBytesMax;
 
@@ -46,7 +46,7 @@ export class DelayedProposals {
   /** What the oldest proposal last waited for. */
   #obstacle: ProposalDelayReason = "memory";
   /**
-   * True while the time from one proposal's submission to its answer is being measured, for the load shedder `#wait`.
+   * True while a proposal is being timed from its submission to its answer. The load shedder `#wait` uses that time.
    * Only one proposal is timed at a time.
    */
   #isTiming = false;

@@ -1,7 +1,7 @@
 /**
- * Limits the disk space of the log: when it has too many segment files, the replicas with entries in the oldest segment
- * must take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, the
- * replicas above their fair share accept no proposals.
+ * Limits the disk space of the log: when the log has too many segment files, the replicas with entries in the oldest
+ * segment must take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is
+ * full, the replicas above their fair share accept no proposals.
  */
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../../shared/errors.js";
@@ -21,7 +21,7 @@ const RETRY_MS_MAX = 60_000;
 /** If less than this fraction of a long log is still needed by any replica, compaction is not keeping up. */
 const NEEDED_PART = 1 / 2;
 
-/** The failure of the last snapshot that a replica took to free space in the log. */
+/** The failure of a replica's last attempt to take a snapshot in order to free space in the log. */
 interface Failure {
   readonly error: string;
   readonly isFull: boolean;
@@ -52,18 +52,19 @@ export class LogMonitor {
   readonly #ports: LogMonitorPorts;
   readonly #relieving = new Set<HostedReplica>();
   readonly #failures = new Map<HostedReplica, Failure>();
-  /** The replicas that use more than their fair share of the log, and those that use far more. */
+  /** The replicas that use more than their fair share of the log. */
   #heavy: ReadonlySet<HostedReplica> = new Set();
+  /** The replicas that use far more than their fair share of the log. */
   #overfull: ReadonlySet<HostedReplica> = new Set();
   #isCrowded = false;
-  /** Replicas with entries in the oldest segment at the last check, which have not been asked to compact yet. */
+  /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
 
   constructor(ports: LogMonitorPorts) {
     this.#ports = ports;
   }
 
-  /** False if the log has enough space for every replica. */
+  /** True if the log lacks space for at least one replica. */
   get isShort(): boolean {
     return this.#isCrowded || this.#heavy.size > 0;
   }
@@ -132,8 +133,8 @@ export class LogMonitor {
   }
 
   /**
-   * Returns the running replicas that use more than their fair share of `segments` log segments. Empty if the entries
-   * that all replicas still need fit into that many segments.
+   * Returns the running replicas that use more than their fair share of `segments` log segments. The result is empty if
+   * that many segments can hold all the entries that the replicas still need.
    */
   #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<HostedReplica> {
     const above = new Set<HostedReplica>();
@@ -202,8 +203,9 @@ export class LogMonitor {
 
 /**
  * Divides the space of a host's log among its replicas by max-min fairness: a replica that needs little space is never
- * limited because of other replicas that need much. Returns the highest limit at which all sizes, each capped at that
- * limit, fit into the budget; Infinity if they fit uncapped. Only replicas above the limit have to free space.
+ * limited because of other replicas that need much. Every size is capped at a common limit. Returns the highest limit
+ * at which the capped sizes fit into the budget, or Infinity if the sizes fit uncapped. Only replicas above the limit
+ * have to free space.
  *
  * For example, the sizes 10, 50 and 90 with a budget of 100 give a limit of 45.
  */

@@ -1,6 +1,7 @@
 /**
- * Makes the log return disk space to the file system: increasingly as its disk fills up, and on request. The log of a
- * busy host takes hundreds of MiB, which must not be the reason why a disk is full.
+ * Makes the log return disk space to the file system. The log returns more space as its disk fills up, and also returns
+ * space on request. The log of a busy host takes hundreds of MiB, and that space must not be the reason why a disk is
+ * full.
  */
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
@@ -21,8 +22,8 @@ const REQUESTED_BYTES = 8 * MIB;
  */
 const SEGMENTS_MIN = 3;
 /**
- * After shrinking the log, wait this many times as long as the shrinking took, so that its snapshots do not keep the
- * host busy.
+ * After shrinking the log, wait this many times as long as the shrinking took, so that the snapshots taken for
+ * shrinking do not keep the host busy.
  */
 const PAUSE_FACTOR = 2;
 const RETRY_MS = 3_000;
@@ -84,8 +85,8 @@ export class LogShrinker {
     const errors: unknown[] = [];
     const note = (error: unknown): void => void errors.push(error);
     this.#isRunning = true;
-    // If the current segment file is too long, `shrink` switches the log to a new, short one. Call it before taking the
-    // snapshots too, so that the log records of these snapshots go to a segment file that is kept.
+    // If the current segment file is too long, `shrink` switches the log to a new, short one. Call `shrink` before the
+    // snapshots as well as after them, so that their log records go to a segment file that is kept.
     await logDb.shrink?.(segmentBytes).catch(note);
     for (const holder of [...(logDb.use?.().holders() ?? [])])
       if (holder.liveBytes > 0) await this.#relieve(holder)?.catch(note);

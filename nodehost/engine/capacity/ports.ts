@@ -33,6 +33,6 @@ export interface HostedReplica {
 export interface CapacityParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
   readonly replicas: ReadonlyMap<ShardId, HostedReplica>;
   readonly handovers: { begin(replica: HostedReplica): void };
-  /** Stops a new replica that does not fit, and reports it with this error as its fault. */
+  /** Stops a new replica that does not fit on this host, and reports `error` as the replica's fault. */
   readonly giveUp: (replica: HostedReplica, error: OpError) => void;
 }

@@ -1,6 +1,6 @@
 /**
- * Detects when the shards' Uint8Arrays bring the process close to the memory limit of its container or machine. Their
- * bytes are outside of V8's heap, so the heap limit does not bound them.
+ * Detects when the shards' Uint8Arrays bring the process close to the memory limit of its container or machine. The
+ * bytes of these arrays are outside of V8's heap, so the heap limit does not bound them.
  */
 import type { Heap } from "../../../shared/env/env.js";
 import { HEAP_SHARES } from "../../../shared/types/heap.js";

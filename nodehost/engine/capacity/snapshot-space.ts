@@ -2,8 +2,8 @@
  * Ensures that the disk does not fill up when a new replica, created by the masters, receives its snapshot. The masters
  * plan with estimates, and hosts may share a disk, so the receiver checks again with every chunk.
  *
- * Invariant: a replica whose snapshot does not fit is abandoned only if it has acknowledged nothing. It then cannot
- * have been promoted, so no quorum needs it.
+ * Invariant: a replica whose snapshot does not fit is abandoned only if it has acknowledged nothing. Such a replica
+ * cannot have been promoted, so no quorum needs it.
  */
 
 import { OpError } from "../../../shared/errors.js";
@@ -40,9 +40,9 @@ export class SnapshotSpaceGuard {
   }
 
   /**
-   * Passes on the chunks of an incoming snapshot. For a replica that the masters manage and whose log is empty, throws
-   * DL_ERR_DISK_FULL as soon as the rest will not fit on the disk. `sizeBytes` is the size of the snapshot, or 0 if
-   * unknown.
+   * Passes on the chunks of an incoming snapshot. If the masters manage the replica and its log is empty, throws
+   * DL_ERR_DISK_FULL as soon as the rest of the snapshot will not fit on the disk. `sizeBytes` is the size of the
+   * snapshot, or 0 if unknown.
    */
   async *checked(
     replica: HostedReplica,

@@ -1,10 +1,10 @@
 /**
- * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. They reach the heap before any
- * measurement can refuse them, so without a bound a burst of large writes would crash the process.
+ * Bounds the bytes of the writes in flight on a host: proposed, but not applied yet. Such writes reach the heap before
+ * any measurement can refuse them, so without a bound a burst of large writes would crash the process.
  *
- * A replica may start a write while it has fewer bytes in flight than the budget still has free. So as the budget fills
- * up, the replicas with the most bytes in flight have to wait first. Small writes of a replica that has little in
- * flight are accepted until twice the budget is used.
+ * A replica may start a write while its own bytes in flight are fewer than the free bytes of the budget. So as the
+ * budget fills up, the replicas with the most bytes in flight have to wait first. Small writes of a replica that has
+ * little in flight are accepted until twice the budget is used.
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
@@ -31,8 +31,8 @@ export class WriteBudget {
   readonly #source: WriteBudgetSource;
   readonly #own = new Map<HostedReplica, number>();
   /**
-   * The replicas whose writes are waiting, the longest waiting first, each with a function that retries its writes. The
-   * function returns false once none of them is waiting.
+   * The replicas whose writes are waiting. The replica that has waited longest comes first. Each replica maps to a
+   * function that retries its writes, and returns false once none of those writes is waiting.
    */
   readonly #waiting = new Map<HostedReplica, () => boolean>();
   #bytes = 0;

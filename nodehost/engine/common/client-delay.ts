@@ -1,5 +1,5 @@
 /**
- * Measures how much longer than usual the proposals of this host take while it transfers snapshots. Restoring a
+ * Measures how much longer than usual this host's proposals take while the host transfers snapshots. Restoring a
  * snapshot counts as a transfer too. Latency covers every resource that a transfer can take from clients: the event
  * loop, the cores, the disk and the network.
  *
@@ -12,13 +12,16 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 const TOLERANCE = 1.5;
 /**
  * A sample that is slower than the estimate of the usual latency multiplies the estimate by this factor. Any other
- * sample divides the estimate by it. The estimate thus settles at the median, so the slow writes during an election
- * hardly change it.
+ * sample divides the estimate by this factor. The estimate thus settles at the median, so the slow writes during an
+ * election hardly change the estimate.
  */
 const STEP = 1.05;
 /** Weight of the newest sample in the recent latency. */
 const WEIGHT = 0.2;
-/** How long a latency sample stays valid, and how long after a chunk a snapshot transfer counts as in progress. */
+/**
+ * A latency sample stays valid for this long. A snapshot transfer also counts as in progress for this long after each
+ * chunk.
+ */
 const RECENT_MS = 1_000;
 /**
  * The lower limit of `#usualMs`, the usual latency of proposals. That estimate rises only by multiplication, so it

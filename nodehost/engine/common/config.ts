@@ -35,8 +35,8 @@ const SNAPSHOT_SETTINGS: readonly SnapshotSetting[] = ["snapshotEntries", "compa
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;
   /**
-   * The snapshot settings that the user has explicitly set to their default value, which `isUserSpecified` could not
-   * otherwise tell from omitted settings. Absent if there are none.
+   * The snapshot settings that the user has explicitly set to their default value. Without this list, `isUserSpecified`
+   * could not tell them from omitted settings. Absent if there are none.
    */
   readonly givenDefaults?: readonly SnapshotSetting[];
 };
@@ -44,8 +44,8 @@ export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
 type MaybeFull = ReplicaConfig & Pick<FullReplicaConfig, "givenDefaults">;
 
 /**
- * True if the user specified the setting. If not, the size of the log in bytes may decide about snapshots and
- * compaction, instead of the number of entries in the setting.
+ * True if the user specified the setting. For an unspecified setting, snapshots and compaction may depend on the size
+ * of the log in bytes, rather than on the setting's number of entries.
  */
 export function isUserSpecified(
   config: Pick<MaybeFull, SnapshotSetting | "givenDefaults">,
@@ -64,7 +64,10 @@ export function toUserConfig(full: MaybeFull): ReplicaConfig {
   return config;
 }
 
-/** Fills in defaults and checks every field. DL_ERR_INVALID_CONFIG names the field, its value and the valid values. */
+/**
+ * Fills in defaults and checks every field. An invalid field throws DL_ERR_INVALID_CONFIG, which names the field, its
+ * value and the valid values.
+ */
 export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
   // Masters always send both snapshot settings, so for a managed replica a default value does not show that an operator
   // specified it.
@@ -136,7 +139,7 @@ function checkLease({ leaseRead, clockDriftRatio, checkQuorum }: FullReplicaConf
   throw new OpError("DL_ERR_INVALID_CONFIG", "leaseRead needs checkQuorum: a leader must know that it lost its lease");
 }
 
-/** Fills in defaults and checks every field. DL_ERR_INVALID_CONFIG names the field. */
+/** Fills in defaults and checks every field. An invalid field throws DL_ERR_INVALID_CONFIG, which names the field. */
 export function completePolicy(name: string, policy: AutoPromote): PromotionPolicy {
   if (typeof policy !== "object" || policy === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${String(policy)}, expected an object`);

@@ -1,7 +1,7 @@
 /**
  * A hashed timer wheel that finds the replicas with an expired deadline without looking at all other replicas.
- * Invariant: between two passes of the engine no scheduled ("armed") item has a deadline earlier than the time of its
- * slot, so `take` misses no item that is due.
+ * Invariant: between two passes of the engine, the deadline of every scheduled ("armed") item is at or after the time
+ * of its slot, so `take` misses no item that is due.
  */
 import type { TimeMs } from "../../../shared/types/ids.js";
 
@@ -15,9 +15,9 @@ export const UNARMED = -1;
 
 /** An item with a deadline, which a `DeadlineWheel` can schedule. */
 export interface ItemWithDeadline {
-  /** Infinity = no deadline until the item is armed again. */
+  /** Infinity means that the item has no deadline until it is armed again. */
   readonly deadlineMs: TimeMs;
-  /** The slot in which the wheel has placed this item; UNARMED at first. Only the wheel changes it. */
+  /** The slot in which the wheel has placed this item; UNARMED at first. Only the wheel changes this field. */
   armedSlot: number;
 }
 

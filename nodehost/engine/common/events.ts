@@ -18,20 +18,25 @@ export interface LeaderUpdate extends ReplicaEvent {
   readonly term: Term;
 }
 
-/** A replica of this host has learned of another leader or term. `leaderId` 0: it knows no leader. */
+/** A replica of this host has learned of another leader or term. A `leaderId` of 0 means that it knows no leader. */
 export interface LeaderUpdatedEvent extends LeaderUpdate {
   readonly type: "leaderUpdated";
 }
 
 /**
- * replicaReady: the replica has restored its snapshot and runs. replicaUnloaded: no part of it runs on this host any
- * more, but its data is still here. replicaDeleted: its data was removed from this host.
+ * A change in the life cycle of a replica:
+ * - `replicaReady`: the replica has restored its snapshot and runs.
+ * - `replicaUnloaded`: no part of the replica runs on this host any more, but its data is still here.
+ * - `replicaDeleted`: the replica's data was removed from this host.
  */
 export interface ReplicaLifeEvent extends ReplicaEvent {
   readonly type: "replicaReady" | "replicaUnloaded" | "replicaDeleted";
 }
 
-/** The replica stopped working without a request: it was removed, superseded, refused, or fenced after a failure. */
+/**
+ * The replica stopped working without being asked to stop: it was removed, superseded, refused, or fenced after a
+ * failure.
+ */
 export interface ReplicaFaultedEvent extends ReplicaEvent {
   readonly type: "replicaFaulted";
   /** Describes the fault, with the same text as in ClusterInfo. */
@@ -45,10 +50,13 @@ export interface MembershipChangedEvent extends ReplicaEvent {
 }
 
 /**
- * snapshotCreated: a snapshot was saved and recorded here. snapshotReceived: a snapshot from the leader is stored here.
- * snapshotRecovered: the state machine has restored it. snapshotCompacted: snapshots older than `index` were deleted.
- * logCompacted: the entries up to `index` are durably marked as no longer needed. logDbCompacted: a requested
- * compaction has ended.
+ * An event about snapshots or compaction:
+ * - `snapshotCreated`: a snapshot was saved and recorded on this host.
+ * - `snapshotReceived`: a snapshot from the leader is stored on this host.
+ * - `snapshotRecovered`: the state machine has restored the snapshot.
+ * - `snapshotCompacted`: snapshots older than `index` were deleted.
+ * - `logCompacted`: the entries up to `index` are durably marked as no longer needed.
+ * - `logDbCompacted`: a requested compaction has ended.
  */
 export interface SnapshotEvent extends ReplicaEvent {
   readonly type:
@@ -70,8 +78,8 @@ export interface SnapshotSendEvent extends ReplicaEvent {
   readonly to: ReplicaId;
   readonly index: Index;
   /**
-   * The reason for an abort, otherwise empty. A transfer that could not even start is also reported as aborted. It is
-   * retried as long as the follower needs it.
+   * The reason for an abort, otherwise empty. A transfer that could not even start is also reported as aborted. The
+   * transfer is retried as long as the follower needs the snapshot.
    */
   readonly why: string;
 }

@@ -1,8 +1,8 @@
 /**
- * Estimates the fixed cost of an append to the host's log: the time that an append takes however small it is. A few
- * large appends pay this cost less often than many small ones, so admission control (log-window.ts) must allow large
- * appends if the cost is high. The duration of one large append cannot tell a slow flush from a low bandwidth, but two
- * appends of different sizes can.
+ * Estimates the fixed cost of an append to the host's log: the time that even the smallest append takes. A few large
+ * appends pay this cost less often than many small ones, so admission control (log-window.ts) must allow large appends
+ * if the cost is high. The duration of one large append cannot tell a slow flush from a low bandwidth, but two appends
+ * of different sizes can.
  *
  * For example, if 100 kB take 400 ms and 300 kB take 500 ms, then 100 kB cost 50 ms, and the fixed cost is 350 ms.
  */
@@ -25,13 +25,14 @@ export class FlushCost {
   onAppend(bytes: number, tookMs: number): void {
     const guessMs = this.#guessMs(bytes, tookMs);
     const [oldest, older, last] = this.#guessesMs;
-    // An append that allows no guess must not displace the earlier ones. It only shows that the cost is at most `tookMs`.
+    // An append that allows no guess must not displace earlier guesses. It only shows that the cost is at most
+    // `tookMs`.
     this.#guessesMs =
       guessMs === undefined
         ? [Math.min(oldest, tookMs), Math.min(older, tookMs), Math.min(last, tookMs)]
         : [older, last, guessMs];
     // Take the median, because a single append can be slow, such as the first in a new segment. If the estimate is too
-    // high, admission control admits a whole backlog. If it is too low, it costs throughput.
+    // high, admission control admits a whole backlog. If the estimate is too low, throughput suffers.
     const [a, b, c] = this.#guessesMs;
     this.ms = Math.min(Math.max(a, b), Math.max(Math.min(a, b), c));
     this.#lastBytes = bytes;

@@ -24,7 +24,8 @@ const LONG_MS = 5_000;
 const REPEAT_MS = 600_000;
 const POLL_MS = 1_000;
 /**
- * Maximum number of shards named in the log per check. The loss of one host can cost thousands of shards their quorum.
+ * Maximum number of shards that one check names in the log. When one host is lost, thousands of shards can lose their
+ * quorum.
  */
 const LINES_MAX = 10;
 /**

@@ -3,11 +3,11 @@
  * command cannot be taken out of the log, so a backlog must wait in front of the log, where commands can still be
  * rejected without effect. The only signal is the latency of entries, whatever its cause: the disk, a link, or the
  * state machine. Each replica has a window that covers the time from proposal to answer. Each host has another window
- * for the writes to its log, which all its shards share.
+ * for the writes to its log, and all shards of the host share that window.
  *
- * A long delay can come from queueing or from a fixed latency, such as a slow flush. Delaying commands shortens only a
- * queue; with a fixed latency it would just cost throughput. So the window tracks the *base delay*, which entries need
- * without a queue, and limits nothing until entries take several times as long.
+ * A long delay can come from queueing or from a fixed latency, such as a slow flush. Delaying commands helps only
+ * against a queue; with a fixed latency it would just cost throughput. So the window tracks the *base delay*: the time
+ * that entries need when there is no queue. The window limits nothing until entries take several times the base delay.
  *
  * Invariants:
  * - An empty log accepts any command, so no command is too large.
@@ -17,11 +17,14 @@ import type { CallDeadline } from "../../../shared/types/capacity.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { FlushCost } from "./flush-cost.js";
 
-/** Limiting can begin when entries take this long. Under a steep overload, a later beginning would waste much work. */
+/**
+ * Limiting can begin when entries take this long. Under a steep overload, beginning any later would waste much work.
+ */
 const QUEUE_MS = 250;
 /**
- * The queueing delay that limiting aims at. For a host it is half of the default election timeout, because votes wait for
- * the same disk. A replica needs more: its followers acknowledge nothing while they apply expensive commands.
+ * The target for the queueing delay during limiting. A host's target is half of the default election timeout, because
+ * votes wait for the same disk. A replica needs a longer target: its followers acknowledge nothing while they apply
+ * expensive commands.
  */
 const TARGET_MS = { host: 250, replica: 1_000 };
 /**
@@ -35,43 +38,44 @@ const NOTICEABLE_MS = 25;
 /** Limiting continues for this long after a command had to wait. A log that makes no progress is probed this often. */
 const PERIOD_MS = 1_000;
 /**
- * Up to this many flushes explain a delay without any queue: the flush in progress, one that only records a commit index,
- * and the entry's own, with a margin.
+ * Even without a queue, an entry can be delayed by up to this many flushes. The number covers the flush in progress, a
+ * flush that only records a commit index, the entry's own flush, and a margin.
  */
 const FLUSHES_MAX = 3.5;
 /**
- * A delay normally indicates a queue only from this multiple of the base delay, the latency without a queue
- * (`#hasQueue` has the exceptions). Twice the base delay is normal, because an entry waits for the flush in progress
- * and for its own flush.
+ * A delay normally indicates a queue only once it reaches this multiple of the base delay (the latency without a
+ * queue). `#hasQueue` has the exceptions. Twice the base delay is normal, because an entry waits for the flush in
+ * progress and for its own flush.
  */
 const QUEUE_FACTOR = 4;
 /**
- * The desired length of the log is at least as many commands as it processes in this multiple of the base delay, the
- * latency without a queue. With fewer, the bottleneck would be idle while entries and answers are in transit.
+ * The log should hold at least enough commands to keep it busy for this multiple of the base delay (the latency without
+ * a queue). With fewer commands, the bottleneck would be idle while entries and answers are in transit.
  */
 const PIPELINE_FACTOR = 2.5;
 /**
- * If each batch has a fixed cost, such as a flush, the log may contain as many commands as it processes in this
- * multiple of that cost. The limit then costs only 5 % of the throughput.
+ * If each batch has a fixed cost, such as a flush, the log may hold enough commands to keep it busy for this multiple
+ * of that fixed cost. The limit then costs only 5 % of the throughput.
  */
 const BATCHING_FACTOR = 40;
 /**
- * When the log has a queue, the limit for a command is at most what the log should process within this fraction of the
- * caller's remaining time. The remainder is a margin for errors in the estimate.
+ * When the log has a queue, the limit for a command is capped. The cap is the amount that the log is expected to
+ * process within this fraction of the caller's remaining time. The rest of that time is a margin for errors in the
+ * estimate.
  */
 const SAFE_SHARE = 0.9;
 /**
  * During a burst, the limit for a command grows while the command waits, by up to this factor at its deadline.
  * - A host multiplies its usual limit. Entries from leaders on other hosts enter the host's log without admission, and
- *   would otherwise keep it full.
+ *   would otherwise keep that log full.
  * - A replica multiplies the command's size, so that its log can hold several such commands. Otherwise a base delay that
  *   is out of date could keep the log at one or two commands, and the measured throughput would never rise.
  */
 const AGING_FACTOR = { host: 24, replica: 8 };
 /**
- * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout. The
- * limit is then stricter. The overload ends when no caller has waited for the fraction `lastsFrom` for a period of `timeouts`
- * timeouts, but at most `msMax`.
+ * A backlog counts as overload, not as a burst, once a caller has waited for the fraction `beginsFrom` of its timeout.
+ * The limit is then stricter. The overload ends after a period in which no caller has waited for the fraction
+ * `lastsFrom` of its timeout. That period is `timeouts` times the timeout, but at most `msMax`.
  */
 const OVERLOAD = { beginsFrom: 0.7, lastsFrom: 0.15, timeouts: 2, msMax: 20_000 };
 /**
@@ -96,7 +100,10 @@ interface Batch {
   /** The total size of the unfinished entries in the log when this batch entered, including this batch. */
   readonly ahead: number;
   readonly enteredMs: TimeMs;
-  /** When the log began to process the entries counted in `ahead`: its last progress before this batch entered. */
+  /**
+   * When the log began to process the entries counted in `ahead`. This is the time of the log's last progress before
+   * this batch entered.
+   */
   readonly beganMs: TimeMs;
 }
 
@@ -112,27 +119,28 @@ export class LogAdmissionWindow {
   /** The last measurement: the log processed `#measuredSize` in `#measuredMs`. */
   #measuredSize = 0;
   #measuredMs = 1;
-  /** The longest time in the log among the batches that finished last. */
+  /** The longest time that any of the most recently finished batches spent in the log. */
   #lastDelayMs = 0;
   /**
-   * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS` of the time in which the log
-   * had a queue.
+   * Like `#measuredSize` and `#measuredMs`, but as a moving average over about `MEAN_MS`. Only time in which the log
+   * had a queue counts.
    */
   #meanSize = 0;
   #meanMs = 1;
-  /** The base delay, which is the latency of an entry without a queue, and the size of the log when it was measured. */
+  /** The base delay, which is the latency of an entry without a queue. */
   #baseMs = Number.POSITIVE_INFINITY;
+  /** The size of the log when the base delay was measured. */
   #baseSize = 0;
   /** The highest throughput since its last drop. */
   #bestPerMs = Number.MIN_VALUE;
   /**
-   * The last drop of the throughput. Its delay becomes the base delay only if a batch that entered afterwards confirms
-   * it, because the first stall of storage that buffers writes looks like a higher latency too.
+   * The last drop of the throughput. The drop's delay becomes the base delay only if a batch that entered afterwards
+   * confirms that delay. The reason is storage that buffers writes: its first stall also looks like a higher latency.
    */
   #drop: { readonly atMs: TimeMs; readonly delayMs: number } | undefined;
   /**
-   * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect it
-   * too, because they share that command's flush and delay it.
+   * The earliest deadline among the commands admitted since the log last made progress. Later commands must respect
+   * that deadline too, because they share a flush with the most urgent command, and so delay that command.
    */
   #urgentMs: TimeMs = Number.POSITIVE_INFINITY;
   #hasRefused = false;
@@ -295,15 +303,18 @@ export class LogAdmissionWindow {
     // overload, the log would be far too long by the time that its oldest entry is late.
     const contentsMs = this.#size / this.#bestPerMs;
     if (delayMs >= QUEUE_FACTOR * this.#baseMs && contentsMs >= timeoutMs / 2) return true;
-    // If they need the whole timeout, less evidence is enough: on a shard that has been overloaded since its first
-    // command, the base delay itself contains a queue.
-    // An entry can wait for two more flushes than the base delay shows, and that is no queue.
+    // If the contents need the whole timeout, less evidence is enough: on a shard that has been overloaded since its
+    // first command, the base delay itself contains a queue. An entry can wait for two more flushes than the base delay
+    // shows, and that is no queue.
     if (delayMs - 2 * this.#flush.ms >= PIPELINE_FACTOR * this.#baseMs && contentsMs >= timeoutMs) return true;
     const toleratedMs = Math.max(QUEUE_FACTOR * this.#baseMs, Math.min(QUEUE_MS, TIMEOUT_SHARE * timeoutMs));
     return delayMs >= Math.min(timeoutMs, toleratedMs);
   }
 
-  /** The fixed cost of a batch: the base delay minus the time for the entries themselves, which batching does not save. */
+  /**
+   * The fixed cost of a batch: the base delay minus the time for the entries themselves. Batching does not save the
+   * time for the entries.
+   */
   #perBatchMs(): number {
     const fixedMs = this.#baseMs - this.#baseSize / this.#bestPerMs;
     // A synchronous `update` blocks the event loop, and so makes flushes appear slow. The measured flush time is
@@ -312,10 +323,13 @@ export class LogAdmissionWindow {
     return isKnown ? fixedMs : Math.max(this.#flush.ms, fixedMs);
   }
 
-  /** The desired length of the log for a caller with `leftMs` remaining, as the time needed to process its contents. */
+  /**
+   * The desired length of the log for a caller with `leftMs` remaining. The length is expressed as the time needed to
+   * process the log's contents.
+   */
   #wantedMs(leftMs: number, isOverloaded: boolean): number {
-    // Under overload, leave half of the remaining time as a margin. Not wasting effort on commands that time out is
-    // worth more than the last bit of throughput.
+    // Under overload, leave half of the remaining time as a margin. It is better to lose the last bit of throughput
+    // than to waste effort on commands that time out.
     const batchingMs = Math.min(BATCHING_FACTOR * this.#perBatchMs(), isOverloaded ? leftMs / 2 : leftMs);
     return Math.max(
       PIPELINE_FACTOR * this.#baseMs,

@@ -6,8 +6,9 @@ import type { DataSetId, ReplicaId, ShardId } from "../../../shared/types/ids.js
 export interface ReplicaDataDirRecord {
   readonly dataSetId: DataSetId;
   /**
-   * Lineage of the replica's membership when it was recorded. Only a forced membership can place the replica on another
-   * directory. Such a membership comes from an import or a recovery from a lost quorum, and has a higher lineage.
+   * Lineage of the replica's membership when this record was made. Only a forced membership can place the replica on
+   * another directory. Such a membership comes from an import or a recovery from a lost quorum, and has a higher
+   * lineage.
    */
   readonly lineage: number;
   /** True once this record is durable. The replica's messages are accepted only then. */
@@ -15,8 +16,8 @@ export interface ReplicaDataDirRecord {
 }
 
 /**
- * A host's durable records of which data directory each replica on another host uses, and of which local replicas still
- * await their identity check.
+ * A host's durable records about replicas. They say which data directory each replica on another host uses, and which
+ * local replicas still await their identity check.
  */
 export interface PeerRecordStore {
   /** Returns the data directory recorded for the replica; undefined if this host never got a message from it. */

@@ -72,12 +72,14 @@ export interface StoppedShard {
 
 /** Result of `engineStats`: counts since the host was opened, and current numbers. */
 export interface EngineStats {
-  /**
-   * Counts since the host was opened: timer ticks, turns (passes of the engine over the replicas that have something to
-   * do), and steps (replicas processed, summed over all turns).
-   */
+  /** Number of timer ticks since the host was opened. */
   readonly ticks: number;
+  /**
+   * Number of turns since the host was opened. A turn is one pass of the engine over the replicas that have something
+   * to do.
+   */
   readonly turns: number;
+  /** Number of replicas processed since the host was opened, summed over all turns. */
   readonly steps: number;
   readonly replicas: number;
   /** Number of quiesced replicas, which are idle and need neither heartbeats nor timers. */
@@ -86,7 +88,7 @@ export interface EngineStats {
   readonly packed: number;
 }
 
-/** The parts of the engine that a replica and its own parts use. */
+/** The parts of the engine that are used by a replica and by the replica's components. */
 export interface ReplicaPorts {
   readonly env: Env;
   readonly logger: Logger;

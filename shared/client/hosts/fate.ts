@@ -1,11 +1,11 @@
 /**
- * Decides what happens to an unanswered attempt, which is one try of a call on one host. The same rules apply while the
- * attempt waits for a connection or in the queue, on a call stream, as a separate gRPC call, and before the first value
- * of a watch.
+ * Decides what happens to an unanswered attempt, which is one try of a call on one host. The same rules apply to an
+ * attempt that waits for a connection, waits in the queue, is on a call stream, is a separate gRPC call, or waits for
+ * the first value of a watch.
  *
  * A frozen host and a host that runs a slow call look the same: both are silent, and their kernel accepts connections.
  * Quick calls must move from such a host to another host. The slow call must stay, because it would block the next host
- * too. With two hosts blocked, a shard with two of its three replicas on them has no quorum.
+ * too. Two blocked hosts leave a shard without a quorum if they run two of its three replicas.
  *
  * The functions in this file have no side effects. All times are milliseconds on the client's clock.
  */
@@ -25,7 +25,7 @@ export type AttemptDecision = "wait" | "hold" | "move" | "fail";
 /** The timestamp of an event that has not happened. It is earlier than every real time. */
 export const NEVER = Number.NEGATIVE_INFINITY;
 
-/** The progress and time limits of one attempt of a call, from which `decideAttemptAction` decides. */
+/** The progress and the time limits of one attempt of a call. This is an input of `decideAttemptAction`. */
 export interface AttemptState {
   readonly isSent: boolean;
   /** When the attempt was sent, or when it began to wait if it is not sent yet. */
@@ -43,10 +43,11 @@ export interface AttemptState {
 
 /** What the client has observed about the responsiveness of an attempt's host, and about pauses of its own process. */
 export interface HostLivenessState {
-  /** The host does not answer pings, and the caller can use other hosts. */
+  /** True if the host does not answer pings and the caller can use other hosts. */
   readonly isSilent: boolean;
-  /** The most recent period in which the host's process existed but did not answer. */
+  /** The start of the most recent period in which the host's process existed but did not answer. */
   readonly blockedFromMs: number;
+  /** The end of the period that began at `blockedFromMs`. */
   readonly blockedToMs: number;
   /** The end of the most recent pause of the client's own process. */
   readonly pausedMs: number;
@@ -85,7 +86,7 @@ export function decideAttemptAction(
 
 /**
  * Describes a call that runs application code only on the host that receives it, and so may block that host's event
- * loop. Repeating it elsewhere may block another host. A proposal is not such a call: every replica applies it,
+ * loop. Repeating the call elsewhere may block another host. A proposal is not such a call: every replica applies it,
  * whichever host receives it.
  */
 export interface BlockingCall {
@@ -106,7 +107,8 @@ export interface BlockingCall {
 export function holdUntilMs({ timeoutMs, endMs, isKnownQuick, isSuspect, hasOtherHosts }: BlockingCall): number {
   // A call that may have blocked two hosts (one in an earlier attempt, and now this one) must not block a third.
   if (isSuspect || !hasOtherHosts) return Number.POSITIVE_INFINITY;
-  // A quick method moves immediately, unless its caller has announced a slow call with a timeout above the default.
+  // A call of a quick method moves immediately, unless the caller announces a slow call by setting a timeout above the
+  // default.
   if (isKnownQuick && timeoutMs <= DEFAULT_TIMEOUT_MS) return NEVER;
   // Stop waiting shortly before the deadline and try another host, because this host may be frozen permanently.
   return endMs - HEALTHY_RESPONSE_MS;

@@ -1,8 +1,8 @@
 /**
  * Decides whether new calls are delayed while other calls are in flight, so that they can share a message, as in
- * Nagle's algorithm. For client and host, the fixed cost of a message equals that of dozens of calls in it. Each
- * message also causes event loop iterations and flushes on the three hosts that replicate its writes. Without the
- * delay, the calls of a busy client split into ever smaller messages.
+ * Nagle's algorithm. On both the client and the host, the fixed overhead of one message costs as much as dozens of
+ * calls inside a message. Each message also causes event loop iterations and flushes on the three hosts that replicate
+ * its writes. Without the delay, the calls of a busy client split into ever smaller messages.
  *
  * Invariant: a call is delayed by at most twice the host's lowest recent latency, so slow writes hardly delay quick
  * reads. Calls that hang, such as those to a shard without a quorum, cause no delay.
@@ -12,23 +12,22 @@
 const BUSY_CALLS = 8;
 /** Once this many calls have been collected, their message is sent without further delay. */
 const ENOUGH_CALLS = 128;
-/** The most time that a call may lose in order to share a message, or a batch of object calls, with other calls. */
+/** The most time that a call may lose in order to join other calls in one message or in one batch of object calls. */
 export const BATCH_DELAY_MAX_MS = 10;
 /** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
 export const HANGING_MS = 100;
 
 /** Decides how long a client delays new calls to a host, so that more calls can share one message. */
 export class CallBatchingPolicy {
-  /**
-   * `#shortestMs` is the shortest latency in the last measuring period that had answers. `#shortestSinceMs` is the
-   * shortest latency in the current period, which began at the last `tick`.
-   */
+  /** The shortest latency in the last measuring period that had answers. */
   #shortestMs = 0;
+  /** The shortest latency in the current measuring period, which began at the last `tick`. */
   #shortestSinceMs = Number.POSITIVE_INFINITY;
   #hanging = 0;
 
   /**
-   * Records the latency of an answer. It must not include the batching delay, or each delay would lengthen the next.
+   * Records the latency of an answer. `latencyMs` must not include the batching delay, or each delay would lengthen the
+   * next.
    */
   onAnswer(latencyMs: number): void {
     if (latencyMs < this.#shortestSinceMs) this.#shortestSinceMs = latencyMs;
@@ -42,8 +41,8 @@ export class CallBatchingPolicy {
   }
 
   /**
-   * Returns for how many whole milliseconds the `gathered` unsent calls may wait for more calls, or 0 if they must be
-   * sent now.
+   * Returns how long the unsent calls may wait for more calls, in whole milliseconds, or 0 if they must be sent now.
+   * `gathered` is the number of unsent calls.
    */
   waitMs(gathered: number, inFlight: number): number {
     if (inFlight - this.#hanging < BUSY_CALLS || gathered >= ENOUGH_CALLS) return 0;

@@ -1,6 +1,6 @@
 /**
  * HostClient: calls one NodeHost over gRPC. A failed call rejects with an OpError whose `outcome` says whether it had
- * an effect. It never retries; ShardClient does, where that is safe.
+ * an effect. HostClient never retries. ShardClient retries where that is safe.
  */
 
 import { Access, type ClientAccess } from "../../access/index.js";
@@ -46,7 +46,7 @@ export interface ProposeOptions extends ClientCallOptions {
 export interface CommitAnswer {
   /** Log index of the entry. */
   readonly index: number;
-  /** The leader of the shard, as far as the answering host knows. Absent if it knows none. */
+  /** The leader of the shard, as far as the answering host knows. Absent if that host knows no leader. */
   readonly leader?: { readonly replicaId: ReplicaId; readonly term: Term };
 }
 
@@ -61,7 +61,7 @@ export interface ProposeAnswer extends CommitAnswer {
 export interface LogEntry {
   readonly index: Index;
   readonly term: Term;
-  /** 0 no-op, 1 application, 2 config change, 3 metadata. */
+  /** The entry type: 0 is a no-op, 1 an application entry, 2 a config change, and 3 metadata. */
   readonly type: number;
   readonly command: Uint8Array;
   /** Client id of the session, "" if the proposal had none. */
@@ -96,8 +96,8 @@ const WATCH_OPTIONS = { ...CALL_OPTIONS, after: true } as const;
 type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 
 /**
- * Calls one host over gRPC. Rejects with the OpErrors of the host, and with DL_ERR_UNREACHABLE if the host cannot be
- * reached; then the outcome is `rejected` if the call was certainly not sent.
+ * Calls one host over gRPC. A failed call rejects with the host's OpError, or with DL_ERR_UNREACHABLE if the host
+ * cannot be reached. DL_ERR_UNREACHABLE has the outcome `rejected` if the call was certainly not sent.
  */
 export class HostClient {
   readonly address: string;
@@ -124,7 +124,8 @@ export class HostClient {
   }
 
   /**
-   * Opens the call stream ahead of the first call. A failure is ignored, because that call will report it. @internal
+   * Opens the call stream ahead of the first call. A failure is ignored, because the first call will report
+   * it. @internal
    */
   prepare(): void {
     this.#link.prepare(createCallLimit(DEFAULT_TIMEOUT_MS)).catch(() => {});
@@ -200,8 +201,8 @@ export class HostClient {
 
   /**
    * Queries the state machine. The answer reflects every write that was acknowledged before the read began. With
-   * `maxAgeMs`, it may miss the writes of the last `maxAgeMs` milliseconds before that. With `stale` the answer may be
-   * arbitrarily old. Resolves to undefined if the app's `lookup` returned nothing.
+   * `maxAgeMs`, the answer may miss the writes of the last `maxAgeMs` milliseconds before the read began. With `stale`
+   * the answer may be arbitrarily old. Resolves to undefined if the app's `lookup` returned nothing.
    */
   read(
     shardId: ShardId,
@@ -220,7 +221,7 @@ export class HostClient {
     }
   }
 
-  /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards it. @internal */
+  /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards the call. @internal */
   callObject(call: ObjectCall, options?: ClientCallOptions, address?: string): Promise<ObjectReply> {
     return new Promise((resolve, reject) => {
       const timeoutMs = this.#timeoutOf(options);
@@ -448,8 +449,8 @@ export class HostClient {
   }
 
   /**
-   * Stops a replica of the host. Resolves when nothing of it runs any more. After a timeout or cancellation (outcome
-   * `unknown`) the replica continues to stop.
+   * Stops a replica of the host. Resolves when the replica has stopped completely. After a timeout or cancellation
+   * (outcome `unknown`) the replica continues to stop.
    */
   async stopReplica(shardId: ShardId, replicaId: ReplicaId, options?: ClientCallOptions): Promise<void> {
     checkUint("shardId", shardId);
@@ -460,8 +461,8 @@ export class HostClient {
   }
 
   /**
-   * Saves a snapshot and resolves to its index. `exportPath` also exports it: an absolute path on the host's machine
-   * that must not exist. Increase `timeoutMs` for large snapshots.
+   * Saves a snapshot and resolves to its index. With `exportPath`, the snapshot is also exported. `exportPath` is an
+   * absolute path on the host's machine, and the path must not exist. Increase `timeoutMs` for large snapshots.
    */
   async requestSnapshot(
     shardId: ShardId,
@@ -537,7 +538,9 @@ export class HostClient {
     await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, createCallLimit(timeoutMs, undefined));
   }
 
-  /** Appends a log entry at which every replica hashes its state, and resolves to its index; see NodeHost.markState. */
+  /**
+   * Appends a log entry at which every replica hashes its state. Resolves to the entry's index; see NodeHost.markState.
+   */
   async markState(shardId: ShardId, options?: ClientCallOptions): Promise<Index> {
     const timeoutMs = this.#timeoutOf(options);
     const reply = await this.#link.call(
@@ -572,7 +575,7 @@ export class HostClient {
 
   /**
    * Makes the host's replica read its stored data, as part of a scrub. The result's `kind` is the state of that check:
-   * "reading" (ask again), "sound", "damaged" or "unread". It is empty if the host is older than version 0.7.
+   * "reading" (ask again), "sound", "damaged" or "unread". `kind` is empty if the host is older than version 0.7.
    *
    * `index` is the log index at which `markState` has made the replicas hash their state. The data is read only once
    * for each such index, so the call can be repeated to poll the progress.
@@ -607,8 +610,8 @@ export class HostClient {
 
   /**
    * Yields the leaders of the shards on this host: one item for each replica first, then one for each change.
-   * `replicaId` is the replica on this host, and `leaderId` is 0 while it knows no leader. Throws when the connection
-   * is lost.
+   * `replicaId` is the replica on this host, and `leaderId` is 0 while that replica knows no leader. Throws when the
+   * connection is lost.
    */
   async *watchLeaders(options?: { readonly signal?: AbortSignal }): AsyncGenerator<{
     readonly shardId: ShardId;

@@ -17,14 +17,18 @@ import { shuffled } from "./host-ranking.js";
 import { HEALTHY_RESPONSE_MS } from "./timing.js";
 
 /**
- * How many hosts are asked concurrently, apart from the seeds (the configured addresses), which are all asked together.
+ * How many hosts are asked concurrently. This limit does not apply to the seeds (the configured addresses), which are
+ * all asked together.
  */
 const GROUP_HOSTS = 16;
 
 /** The callbacks with which a `HostFinder` asks hosts for their deployment, and reports what it finds. */
 export interface HostFinderOptions {
   readonly env: ClientEnv;
-  /** Resolves to the deployment of a host, 0 if it names none. Rejects if the host does not answer. */
+  /**
+   * Resolves to the deployment id of a host, or to 0 if the host reports no deployment. Rejects if the host does not
+   * answer.
+   */
   ask(address: string): Promise<number>;
   /** The addresses in the registry. */
   known(): readonly string[];
@@ -41,7 +45,10 @@ type Answers = Map<string, number>;
 export class HostFinder {
   readonly #seeds: readonly string[];
   readonly #options: HostFinderOptions;
-  /** The hosts of other deployments about which a warning was already given, each with its deployment id. */
+  /**
+   * The hosts that have already caused a warning because they belong to another deployment. Maps each host's address to
+   * its deployment id.
+   */
   readonly #warned: Answers = new Map();
   #deploymentId = 0;
 
@@ -57,7 +64,7 @@ export class HostFinder {
 
   /**
    * True if the client may use a host that reports this deployment id. If the client has no deployment yet, it adopts
-   * this one.
+   * `deploymentId`.
    */
   accepts(deploymentId: number): boolean {
     if (this.#deploymentId === 0 && deploymentId !== 0) this.#take(deploymentId);
@@ -66,10 +73,8 @@ export class HostFinder {
 
   /**
    * Asks each host once for its deployment, and yields the address of each host that answers with the client's
-   * deployment. The configured addresses (seeds) come first. Throws DL_ERR_DEPLOYMENT_MISMATCH if the client has no
-   * deployment yet, the answering seeds report different deployments, and none of these has a majority among the seeds
-   * that report one. If the client has no deployment yet and knows only one seed and no other host, that seed is
-   * yielded without being asked.
+   * deployment. The configured addresses (seeds) come first. Two special cases apply while the client has no deployment
+   * yet.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;

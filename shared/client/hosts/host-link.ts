@@ -1,8 +1,8 @@
 /**
  * Sends the calls of one caller to one host. Proposals, reads and calls to objects share a call stream
- * (call-stream.ts), and everything else is a separate gRPC call. It never retries.
+ * (call-stream.ts), and everything else is a separate gRPC call. Calls are never retried here.
  *
- * Invariant: a call that was certainly not sent ends `rejected`.
+ * Invariant: a call that was certainly not sent fails with the outcome `rejected`.
  */
 import { Metadata } from "@grpc/grpc-js";
 import { isOpError, OpError } from "../../errors.js";
@@ -226,7 +226,7 @@ export class HostLink {
   /**
    * Like `follow`, but reads the replies as fast as they come, and yields only the newest one. So a slow reader never
    * gets an old reply while there is a newer one. `timeoutMs` limits the time until the first reply. With
-   * `leavesSilent` it throws a SilentHostError if the host falls silent after that.
+   * `leavesSilent` it throws a SilentHostError if the host falls silent after the first reply.
    */
   async *newest<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
@@ -289,7 +289,10 @@ export class HostLink {
     this.connection.close();
   }
 
-  /** Opens the call stream. Concurrent callers share one attempt to connect, and each waits until its own `limit`. */
+  /**
+   * Opens the call stream. Concurrent callers share one attempt to connect, and each caller waits until its own `limit`
+   * expires.
+   */
   #openStream(limit: CallLimit): Promise<CallStream> {
     if (limit.signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {

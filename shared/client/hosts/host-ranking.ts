@@ -11,7 +11,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
 import { SILENCE_MS, UNREACHABLE_MS } from "./timing.js";
 
-/** Which replica a read tries first. The other replicas are tried if it does not answer. */
+/** Which replica a read tries first. The other replicas are tried if that replica does not answer. */
 export type ReadFrom = "leader" | "nearest" | "random";
 
 /**
@@ -22,8 +22,8 @@ const REFRESH_MS = 10_000;
 /** Weight of a new measurement in the moving average, so that one slow answer changes little. */
 const NEWEST = 0.3;
 /**
- * How long a replica is tried last after a call to it has timed out. The time is long, because finding out that the
- * replica still hangs costs a caller seconds.
+ * How long a replica is tried last after a call to it has timed out. The time is long, because a caller loses seconds
+ * if it tries a replica that still hangs.
  */
 const LATE_MS = 30_000;
 
@@ -44,7 +44,10 @@ interface Distance {
 export class HostRanking {
   readonly #distances = new Map<string, Distance>();
   readonly #avoidedUntilMs = new Map<string, number>();
-  /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */
+  /**
+   * The replicas on which a call has timed out. Maps the shard id and the host's address to the time until which the
+   * replica is avoided.
+   */
   readonly #late = new Map<ShardId, Map<string, number>>();
   readonly #env: ClientEnv;
 

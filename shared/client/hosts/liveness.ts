@@ -1,7 +1,7 @@
 /**
  * Detects that a host is silent: its machine is gone, its process hangs, or the network drops packets. The connection
- * itself shows that only after 10 to 20 s, so the client pings a host that sends nothing while an answer is expected.
- * On a slow link the ping waits behind large messages, so traffic also counts as a sign of life.
+ * itself reveals the failure only after 10 to 20 s. So the client pings a host if it expects an answer and the host
+ * sends nothing. On a slow link the ping waits behind large messages, so traffic also counts as a sign of life.
  *
  * A host is called "blocked" if it misses a ping while its kernel still accepts connections. This file only observes,
  * and fate.ts decides what happens to the calls.
@@ -30,7 +30,7 @@ interface Probes {
   readonly ping: () => Promise<boolean>;
   /** True if a substantial amount of data was transferred since the previous call; see `HostChannel.watchTraffic`. */
   readonly hadTraffic: () => boolean;
-  /** Called when the host becomes silent. It is set only if the caller can use other hosts. */
+  /** Called when the host becomes silent. This callback is set only if the caller can use other hosts. */
   readonly onSilent?: (() => void) | undefined;
   readonly acceptsConnection?: (() => Promise<boolean>) | undefined;
 }
@@ -50,7 +50,8 @@ export class Liveness {
   #trafficMs = NEVER;
   #isSilent = false;
   /**
-   * Counts the signs of life from the host. If it changes while a probe is in flight, the probe's result is outdated.
+   * Counts the signs of life from the host. If the count changes while a probe is in flight, the probe's result is
+   * outdated.
    */
   #heard = 0;
   #isBlocked = false;
@@ -70,9 +71,9 @@ export class Liveness {
   }
 
   /**
-   * True from when the host is found silent until it responds again. As a side effect, it pings a silent host to find
-   * out whether it is back. Apart from that, a silent host is pinged only while an answer is expected from it, so a
-   * silent host that nobody needs costs nothing.
+   * True from when the host is found silent until it responds again. As a side effect, this method pings a silent host
+   * to find out whether the host is back. Apart from this ping, a silent host is pinged only while an answer is
+   * expected from it, so a silent host that nobody needs costs nothing.
    */
   isSilent(): boolean {
     if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();
@@ -89,7 +90,10 @@ export class Liveness {
     return this.#tickedMs - this.#trafficMs <= SILENCE_MS;
   }
 
-  /** Returns a function that tells whether the host has been heard since this moment, and has not fallen silent again. */
+  /**
+   * Returns a function that is true if the host has shown a sign of life since `watchResponse` was called, and has not
+   * fallen silent again.
+   */
   watchResponse(): () => boolean {
     const heard = this.#heard;
     return () => this.#heard !== heard && !this.#isSilent;
@@ -125,7 +129,10 @@ export class Liveness {
     return () => void this.#dependants.delete(dependant);
   }
 
-  /** Pings the host. Resolves when it has answered, has refused the connection or is silent, or after `timeoutMs`. */
+  /**
+   * Pings the host. Resolves when the host has answered, has refused the connection or is silent. Resolves after
+   * `timeoutMs` at the latest.
+   */
   check(timeoutMs = CONNECT_MS): Promise<void> {
     if (this.isSilent()) return Promise.resolve();
     return new Promise((resolve) => {

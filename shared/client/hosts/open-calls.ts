@@ -1,5 +1,5 @@
 /**
- * The calls on a call stream (call-stream.ts) that are not answered yet: single calls, and blocks, which are batches of
+ * The unanswered calls on a call stream (call-stream.ts). They are either single calls or blocks. A block is a batch of
  * object calls for one shard.
  */
 
@@ -16,8 +16,8 @@ import { type AttemptState, NEVER } from "./fate.js";
 import { BATCH_DELAY_MAX_MS } from "./gathering.js";
 
 /**
- * The longest timeout that is sent to a host with a call that is safe to repeat. The client may abandon the attempt and
- * try another host. This limit bounds how long a stuck replica then keeps the abandoned attempt.
+ * The longest timeout that a host is given for a repeatable call. The client may abandon the attempt and try another
+ * host. This limit bounds how long a stuck replica then keeps the abandoned attempt.
  */
 const HOST_TIMEOUT_MAX_MS = 600_000;
 /**
@@ -27,8 +27,8 @@ const HOST_TIMEOUT_MAX_MS = 600_000;
 const BLOCK_SHARE = 0.02;
 
 /**
- * The request message of a call, without its id. The call stream subtracts the time that the call has waited in the
- * client from the timeout in the request.
+ * The request message of a call, without its id. The call stream shortens the request's timeout by the time that the
+ * call has waited in the client.
  */
 export type StreamCallRequest = Omit<CallSent, "id">;
 
@@ -39,8 +39,8 @@ export interface CallLimit {
   readonly hostMs?: number;
   readonly signal?: AbortSignal;
   /**
-   * The call to which this attempt belongs. It is set only if the call is safe to repeat. The timeouts above then limit
-   * only the time without progress, and the host gets the time that the whole call has left, up to
+   * The call to which this attempt belongs. `parent` is set only if the call is safe to repeat. `timeoutMs` and
+   * `hostMs` then limit only the time without progress. The host gets the remaining time of the whole call, up to
    * `HOST_TIMEOUT_MAX_MS`. A host that only forwards the call gets just the limit of the attempt.
    */
   readonly parent?: RepeatableCall | undefined;
@@ -51,8 +51,8 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
   /** The time that the call had left when the current attempt began. */
   readonly remainingMs: number;
   /**
-   * True if an earlier attempt of the call has failed, unless overload has made this the call's last pass over the
-   * hosts. See `QueuedCall.isRetry`.
+   * True if an earlier attempt of the call has failed. The exception is a call that makes its last pass over the hosts
+   * because of overload. See `QueuedCall.isRetry`.
    */
   readonly isRetry?: boolean;
   /**
@@ -60,9 +60,9 @@ export interface RepeatableCall extends Pick<AttemptState, "endMs" | "holdUntilM
    * itself may be what blocks that host.
    */
   onHeld(): void;
-  /** The current attempt was sent, and is given up without an answer. */
+  /** Reports that the client gives up the current attempt, which was sent but not answered. */
   onAbandoned(): void;
-  /** An attempt was answered after the call had moved to another host. */
+  /** Reports that an attempt was answered after the call had moved to another host. */
   onLateAnswer(answer: unknown): void;
 }
 
@@ -112,7 +112,10 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   /** Set when the call joins the queue. */
   askedMs = Number.NaN;
   startedMs = Number.NaN;
-  /** When the call was written to the stream. It is not set for a call in a batch, which uses `CallBlock.sentMs`. */
+  /**
+   * When the call was written to the stream. A call in a batch does not set this field, and uses `CallBlock.sentMs`
+   * instead.
+   */
   sentMs = 0;
   timeoutMs = 0;
   /** The time limit of the attempt. */
@@ -130,7 +133,10 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
   isSettled = false;
   isAnswered = false;
   isAbandoned = false;
-  /** The host's answer that the call had no effect, if it came after the client had given up. */
+  /**
+   * The error with which the host reported that the call had no effect. Set if that error arrived after the client had
+   * given up.
+   */
   lateRejection: OpError | undefined = undefined;
   /** True if the host only forwards the call to another host. */
   isForwarded = false;
@@ -219,7 +225,7 @@ export class OpenCall<Content = unknown, Result = never> implements QueuedCall, 
     this.release = () => signal.removeEventListener("abort", abort);
   }
 
-  /** The timeout that is sent, so that the host stops when the client stops waiting. */
+  /** Returns the timeout to send to the host, so that the host stops when the client stops waiting. */
   leftMs(nowMs: number): number {
     return wireTimeoutOf(this.hostEndMs, nowMs);
   }
@@ -300,8 +306,9 @@ export class CallBlock {
   /** When the block was sent. */
   sentMs = 0;
   #open = 0;
-  /** The range of the calls' deadlines. The whole block gets the earliest one. */
+  /** The earliest of the calls' deadlines. The whole block gets this deadline. */
   #earliestMs = Number.POSITIVE_INFINITY;
+  /** The latest of the calls' deadlines. */
   #latestMs = Number.NEGATIVE_INFINITY;
   /** Undefined once the block has been sent. */
   #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;

@@ -6,16 +6,16 @@ export const DEFAULT_TIMEOUT_MS = 10_000;
 export const POLL_MS = 50;
 /**
  * A short allowance for an answer to arrive. The client waits this much longer than the host, so that the host's more
- * specific error arrives first. A call with less time left is not worth sending, and its timeout says nothing about the
- * health of a host.
+ * specific error arrives first. A call with less than this time left is not worth sending. If such a call times out,
+ * that says nothing about the health of a host.
  */
 export const GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
 export const HEALTHY_RESPONSE_MS = 1_000;
 /**
  * A host counts as silent if it sends nothing for this long while an answer is expected. For an object call or a
- * proposal in a session, this is also how long one attempt may make no progress. It limits the first attempt to open a
- * watch too, if there are other hosts.
+ * proposal in a session, this is also how long one attempt may make no progress. If there are other hosts, this
+ * duration also limits the first attempt to open a watch.
  */
 export const SILENCE_MS = 2_000;
 /**

@@ -19,7 +19,7 @@ export interface ShardSelection {
   readonly place?: string | undefined;
 }
 
-/** The result for one shard of a change to many shards. */
+/** One shard's result, from a request that changes many shards. */
 export interface ChangedShard {
   readonly shardId: number;
   readonly name: string;

@@ -14,8 +14,9 @@ export interface BackupProgress extends Backup {
   /** The start time of the backup, such as 2026-11-28T03-00-00-000Z. Masters before version 0.3 return "". */
   readonly id: string;
   readonly running: boolean;
-  /** `done` is the number of shards that are saved or have failed, and `total` is the number of all shards. */
+  /** The number of shards that are saved or have failed. */
   readonly done: number;
+  /** The number of all shards. */
   readonly total: number;
 }
 
@@ -27,13 +28,11 @@ export interface ListedBackup {
   /** "running", "complete", "downloaded", "failed" (it lacks shards, or they do not fit together) or "interrupted". */
   readonly state: string;
   readonly mastersOnly: boolean;
-  /**
-   * `saved` is the number of shards in the backup, and `shards` is the expected number (0 if unknown). Both include
-   * shard 0.
-   */
+  /** The number of shards in the backup, including shard 0. */
   readonly saved: number;
+  /** The expected number of shards, including shard 0. The value is 0 if the number is unknown. */
   readonly shards: number;
-  /** The replica id of a master that has the backup. It is set if other masters are not known to have it too. */
+  /** The replica id of a master that has the backup. Set unless other masters are known to have the backup too. */
   readonly masterId?: number;
 }
 
@@ -181,8 +180,8 @@ export class BackupCalls {
   }
 
   /**
-   * Begins or continues the restore of a keyspace or of a single shard. With `finish`, it also ends the restore if that
-   * is complete.
+   * Begins or continues the restore of a keyspace or of a single shard. With `finish`, the call also ends the restore
+   * if the restore is complete.
    * @internal
    */
   async restoreCopy(
