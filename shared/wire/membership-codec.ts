@@ -37,8 +37,8 @@ export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): drumline
 }
 
 /**
- * Decodes a list of members, and throws if a replica id occurs twice. `known` has the ids of the membership's other
- * lists, and the new ids are added to it.
+ * Decodes a list of members, and throws if a replica id occurs twice. `known` holds the replica ids from the
+ * membership's other lists. This function adds the ids of `members` to `known`.
  */
 export function membersFromWire(
   members: readonly drumline.v1.Member.$Properties[] | null | undefined,

@@ -8,8 +8,8 @@ type OnWire = drumline.v1.KeyspaceReport.$Properties;
 type Maybe<T> = T | null | undefined;
 
 /**
- * Maximum length of a list of counts. It is higher than needed, because later versions may count more outcomes and
- * durations.
+ * Maximum length of a method's `outcomes` and `durations` lists. The limit is higher than this version needs, because
+ * later versions may add counters to these lists.
  */
 const COUNTS_MAX = 64;
 

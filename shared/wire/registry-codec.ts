@@ -12,7 +12,7 @@ import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
-/** Encodes a request for the page of the registry with the shards after `afterShardId`. */
+/** Encodes a request for one page of the registry. The page lists the shards after `afterShardId`. */
 export function encodeRegistryRequest(afterShardId: ShardId): Uint8Array {
   return v1.RegistryRequest.encode({ afterShardId }).finish();
 }

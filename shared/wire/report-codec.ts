@@ -44,7 +44,7 @@ const ROWS_FIELD = 13;
 /** The protobuf field number of `info` in HostDelta. */
 const INFO_FIELD = 1;
 
-/** Returns the host id of a report without decoding its rows. */
+/** Returns the host id of a report without decoding the report's per-replica rows. */
 export function hostIdOfReport(bytes: Uint8Array): string {
   return name(decodeMessage(v1.NodeHostInfo, splitMessage(bytes, ROWS_FIELD).rest).hostId, "hostId");
 }
@@ -72,7 +72,7 @@ export function* readNodeHostInfo(bytes: Uint8Array): SteppedComputation<NodeHos
 }
 
 /**
- * Converts a report for sending. It is also used for the reply to the gRPC call GetNodeHostInfo, which has sequence 0.
+ * Converts a report for sending. Also converts the reply to the gRPC call GetNodeHostInfo. That reply has sequence 0.
  */
 export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo.$Properties {
   return {
@@ -194,7 +194,7 @@ export function decodeHostDelta(bytes: Uint8Array): HostDelta {
   };
 }
 
-/** Validates the numbers of report buckets (groups of shards): they must be in range, and without duplicates. */
+/** Validates a list of report bucket indexes, which must be in range and distinct. A bucket is a group of shards. */
 export function bucketsFromWire(buckets: readonly number[]): number[] {
   const seen = new Set(buckets);
   const wrong = buckets.find((bucket) => !(bucket < REPORT_BUCKETS));
@@ -341,8 +341,8 @@ function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal 
 }
 
 /**
- * The split status of a shard that was never split, and was not created by a split. It applies to most replicas of
- * object shards, so their rows in a report share this one object.
+ * The split status of a shard that was never split, and was not created by a split. Most replicas of object shards have
+ * this status, so their report rows all share this constant.
  */
 const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 
@@ -361,8 +361,8 @@ export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] 
 }
 
 /**
- * Decodes why a replica does not apply entries. An unknown kind from a later version is read as "stuck", for which the
- * masters replace no replica.
+ * Decodes why a replica does not apply entries. An unknown kind from a later version is read as "stuck". The masters do
+ * not replace a replica for being "stuck".
  */
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
   const trouble: ApplyTrouble = {

@@ -1,7 +1,7 @@
 /**
- * Encodes and decodes the masters' requests to hosts, their replies to reports, and the hosts' results
- * (proto/control.proto). Decoding validates every value and throws MalformedError, so that a host never carries out a
- * request that it understands only partly.
+ * Encodes and decodes the masters' requests to hosts, the results of those requests, and the masters' replies to host
+ * reports (proto/control.proto). Decoding validates every value and throws MalformedError, so that a host never carries
+ * out a request that it understands only partly.
  */
 import { drumline } from "#gen/drumline.js";
 import { assertNever } from "../assert.js";

@@ -85,9 +85,9 @@ function safeNumber(value: bigint): number {
 const verify = protobuf.Reader.prototype.stringVerify;
 
 /**
- * Decodes ASCII strings, such as ids and addresses, in one piece. The decoder of protobufjs instead concatenates pieces
- * of eight characters, which stay in memory with the string. That would quadruple the string's memory, and masters
- * store millions of ids.
+ * Decodes ASCII strings, such as ids and addresses, in one piece to save memory: masters store millions of ids. The
+ * protobufjs decoder instead concatenates pieces of eight characters. Those pieces stay in memory with the string,
+ * which quadruples the string's memory use.
  */
 function readFlatText(this: Reader): string {
   const before = this.pos;
@@ -124,8 +124,9 @@ export function decodeMessage<T>(type: Decodable<T>, bytes: Uint8Array, maxBytes
 const DELIMITED = 2;
 
 /**
- * Splits off one repeated field, for messages that are too large to decode at once. Returns the message without the
- * field, and the encoded elements of the field in their order. Only reads the tags. Throws MalformedError.
+ * Splits one repeated field off a message that is too large to decode in one step. `rest` is the message without the
+ * field, and `parts` holds the field's encoded elements in order. Reads only the tags, and skips the values. Throws
+ * MalformedError.
  */
 export function splitMessage(
   bytes: Uint8Array,

@@ -1,7 +1,7 @@
 /**
- * Adds and removes the signature at the end of a control message (`SignedPart` in proto/control.proto). It is an
- * additional protobuf field, which older decoders skip. Its last four bytes are its length, so that a receiver finds it
- * without decoding the message.
+ * Adds and removes the signature at the end of a control message (`SignedPart` in proto/control.proto). The signature
+ * is an additional protobuf field, which older decoders skip. The last four bytes of the field hold the field's length,
+ * so that a receiver can find the signature without decoding the message.
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
@@ -21,8 +21,9 @@ export interface ControlSignature {
   readonly number: number;
 }
 
-/** Tags of `SignedPart.signature` and of `ControlSignature.length`. */
+/** The encoded protobuf tag of `SignedPart.signature`. */
 const PART_TAG = [0xc2, 0x3e] as const;
+/** The encoded protobuf tag of `ControlSignature.length`. */
 const LENGTH_TAG = 0x7d;
 const LENGTH_BYTES = 4;
 const CERTIFICATES_MAX = 10;
