@@ -1,9 +1,10 @@
 /**
- * Limits the memory of a process for gRPC calls: their requests, and answers that clients have not received yet.
+ * Limits the memory that a process uses for gRPC calls: for requests, and for answers that clients have not received
+ * yet.
  *
- * One connection may use at most as much memory as remains free under this limit. So if some clients do not read their
- * answers, only their calls are refused, and part of the memory stays free for others. Each connection may always use a
- * small minimum.
+ * One connection may use at most as much memory as remains free under the process-wide limit. So if some clients do not
+ * read their answers, only their calls are refused, and part of the memory stays free for other clients. Each
+ * connection may always use a small minimum.
  */
 
 import { OpError } from "../errors.js";
@@ -77,10 +78,11 @@ export class CallMemory {
   }
 
   /**
-   * True if the connection's unread answers already exceed its share of the memory, which is the memory that is still
-   * free, but at least `connectionCallBytesMin`. The new answer, of size `bytes`, counts among the unread answers only
-   * if the process is over its total limit. This check is lenient because dropping a finished answer is worse than
-   * refusing a call. Only CallMemoryAccount may call this.
+   * True if the connection's unread answers already exceed its share of the memory. That share is the memory that is
+   * still free, but at least `connectionCallBytesMin`.
+   *
+   * The new answer, of size `bytes`, counts as unread only if the process is over its total limit. This check is
+   * lenient because dropping a finished answer is worse than refusing a call. Only CallMemoryAccount may call this.
    */
   isFull(connection: Connection, bytes: number): boolean {
     const free = this.#bytesMax - this.#bytes;
@@ -168,9 +170,9 @@ export class CallMemoryAccount {
   }
 
   /**
-   * A promise to await before the next query, or undefined if a query may run now. It is for callers that have many
-   * queries, and so perform the steps of `lookUp` themselves. Before each query, they await this promise until the
-   * getter returns undefined. Then they call `beginLookUp`, run the query, and call `endLookUp`.
+   * A promise to await before the next query, or undefined if a query may run now. Callers with many queries use this
+   * getter to perform the steps of `lookUp` themselves. For each query, await `nextTurn` repeatedly until it is
+   * undefined. Then call `beginLookUp`, run the query, and call `endLookUp`.
    */
   get nextTurn(): Promise<void> | undefined {
     return this.#memory.nextTurn;

@@ -1,6 +1,6 @@
 /**
- * Validates single values of decoded messages: range, length and presence. `what` is the name of the value in the
- * message of the MalformedError.
+ * Validates single values of decoded messages: range, length and presence. An invalid value causes a MalformedError,
+ * whose message names the value with the parameter `what`.
  */
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
@@ -44,8 +44,8 @@ export function text(value: Maybe<string>, what: string): string {
 }
 
 /**
- * Prepares text for sending: truncates it to the length that receivers accept, and replaces incomplete UTF-16 surrogate
- * pairs, which truncation can cause. They cannot be encoded as UTF-8, and `encodeURI` throws for them.
+ * Prepares text for sending: truncates it to the length that receivers accept, and replaces lone UTF-16 surrogates,
+ * which truncation can leave behind. A lone surrogate cannot be encoded as UTF-8, and makes `encodeURI` throw.
  */
 export function truncateForWire(value: string, charsMax: number = LIMITS.wireTextCharsMax): string {
   return (value.length <= charsMax ? value : `${value.slice(0, charsMax - 1)}…`).toWellFormed();

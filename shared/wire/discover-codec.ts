@@ -1,5 +1,5 @@
 /**
- * Messages for discovery on the bus: a host asks for its deployment id or for the leading master, and the masters of
+ * Messages for discovery over NATS: a host asks for its deployment id or for the leading master, and the masters of
  * each deployment answer.
  */
 import { drumline } from "#gen/drumline.js";
@@ -43,8 +43,9 @@ export interface DiscoverReply {
   /** Addresses of the masters' gRPC API. */
   readonly masters: readonly string[];
   /**
-   * False if the host must send a full report. If true, the host may continue to send delta reports, which list only
-   * what has changed, even if the master cannot use them yet because it has no capacity for the full report.
+   * False if the host must send a full report. True if the host may continue to send delta reports, which list only
+   * what has changed. It can be true even while the master cannot use deltas yet, because the master has no capacity
+   * for the full report.
    */
   readonly takesDeltas: boolean;
 }

@@ -63,7 +63,8 @@ const STATUS: Partial<Record<ErrorCode, status>> = {
 
 /**
  * Size limits for the error's detail in the trailer, and for the gRPC status message. After base64 and
- * percent-encoding, the two stay below 8 KiB together. Clients based on gRPC's C core randomly refuse larger headers.
+ * percent-encoding, the detail and the message together stay below 8 KiB. Clients based on gRPC's C core randomly
+ * refuse larger headers.
  */
 const DETAIL_BYTES_MAX = 4_096;
 const STATUS_TEXT_BYTES_MAX = 512;
@@ -104,7 +105,9 @@ function toOpError(error: unknown): OpError {
   return new OpError("DL_ERR_INTERNAL");
 }
 
-/** Converts the error of a call that failed, and that this side did not cancel, to an OpError. Never throws. */
+/**
+ * Converts the error of a failed call to an OpError. Do not use it for a call that this side canceled. Never throws.
+ */
 export function opErrorOf(error: ServiceError): OpError {
   const [trailer] = error.metadata?.get(ERROR_TRAILER) ?? [];
   if (!Buffer.isBuffer(trailer)) return withoutTrailer(error);
@@ -143,9 +146,9 @@ export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
 }
 
 /**
- * Matches the messages of grpc-js for a reset stream. grpc-js reports most resets with the status of an internal
- * failure or of an exceeded size limit, and drops their HTTP/2 code, so only these messages identify them.
- * `package.json` pins the version, and `client.test.ts` fails if the messages change.
+ * Matches the error messages that grpc-js gives for a reset stream. Only the message identifies a reset: grpc-js
+ * reports most resets as an internal failure or an exceeded size limit, and drops the HTTP/2 error code. `package.json`
+ * pins the grpc-js version, and `client.test.ts` fails if the messages change.
  */
 const RESET = /^(Received RST_STREAM|Bandwidth exhausted)/;
 
@@ -171,8 +174,8 @@ function withoutTrailer(error: ServiceError): OpError {
 }
 
 /**
- * Converts the error for gRPC's own message size limit. The limit may have hit a request, which then has not reached
- * its handler, or the answer of a handler that has already run.
+ * Converts the error for gRPC's own message size limit. If the request was too big, it never reached its handler. If
+ * the answer was too big, the handler has already run.
  */
 function tooBig(error: ServiceError): OpError {
   const isAnswer = error.details.startsWith("Sent message");

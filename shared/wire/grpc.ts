@@ -239,7 +239,7 @@ export function serve<Service extends Record<string, AnyMethod>>(
 
 const INTERNAL = 13;
 
-/** The part of GrpcServerLimiter that returns the memory accounting of a call, which is identified by its metadata. */
+/** The part of GrpcServerLimiter that looks up a call's memory account by the call's metadata. */
 type Limits = { of(metadata: Metadata): CallMemoryAccount | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 
@@ -387,9 +387,9 @@ export function callUnary<Request, Reply>(
 const DIAGNOSIS_TIMEOUT_MS = 1_000;
 
 /**
- * Waits for the connection. Resolves to undefined if it is established, and otherwise to the reason, in which case no
- * request was sent. grpc-js reports the reason only to a call, so this function sends a Ping, which is harmless if it
- * does arrive.
+ * Waits for the connection, and resolves to undefined once it is established. Otherwise resolves to an error with the
+ * reason, and no request has been sent. To learn the reason, this function sends a Ping, because grpc-js reports the
+ * reason only to a call. The Ping is harmless if it does arrive.
  */
 export async function connectionProblem(client: Client, timeoutMs: number): Promise<OpError | undefined> {
   const state = await connect(client, timeoutMs);
@@ -425,15 +425,16 @@ export async function* callStream<Request, Reply>(
     throw opErrorOf(error as Parameters<typeof opErrorOf>[0]);
   } finally {
     options.signal?.removeEventListener("abort", cancel);
-    call.on("error", () => {}); // the cancellation itself
+    call.on("error", () => {}); // Ignore the error that the cancellation below causes.
     cancelStreamQuietly(call);
     call.destroy();
   }
 }
 
 /**
- * Ends a stream that is no longer needed. gRPC can only cancel it, which tracing instrumentation records as an error.
- * Such instrumentation uses the first status that the stream emits, so this emits OK before the cancellation.
+ * Ends a stream that is no longer needed. gRPC can only cancel the stream, and tracing instrumentation records a
+ * cancellation as an error. The instrumentation uses the first status that the stream emits, so this function emits OK
+ * before it cancels.
  */
 export function cancelStreamQuietly(call: { cancel(): void; emit?(event: "status", status: object): unknown }): void {
   call.emit?.("status", { code: 0, details: "", metadata: new EmptyMetadata() });

@@ -18,10 +18,11 @@ export interface PageStats {
   upstreams: number;
   /** Calls that browser clients have sent. */
   calls: number;
-  /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is not an error. */
+  /** Calls, watches and `follow` loops that ended with an error, by error code. A `Refusal` is not an error. */
   failures: Record<string, number>;
   /**
-   * Connections that were not accepted, by cause. `authenticate` counts the cases in which that function threw or hung.
+   * Connections that were not accepted, by cause. The cause `authenticate` means that the application's `authenticate`
+   * function threw or hung.
    */
   refused: Record<"origin" | "protocol" | "login" | "authenticate" | "connectionsPerCaller", number>;
   /** Connections that the server has closed, by the limit that they exceeded or another reason. */
@@ -51,8 +52,8 @@ export class GatewayMonitor {
   }
 
   /**
-   * Logs a warning, at most once a minute for each distinct `message`. So `message` must contain no text from a client,
-   * which belongs in `fields`.
+   * Logs a warning, at most once a minute for each distinct `message`. Put text from a client in `fields`, never in
+   * `message`, where it would defeat the rate limit.
    */
   warn(message: string, fields: object): void {
     if (this.#mayLog(message)) this.#logger.warn(fields, message);

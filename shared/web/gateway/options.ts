@@ -13,12 +13,13 @@ export interface PageLimits {
   /** Size of one message, which holds the arguments of a call. Default 1 MiB. */
   readonly messageBytes: number;
   /**
-   * The rate limit, with bursts of up to five seconds' worth. A message counts once more for each 16 KiB. Default 100.
+   * The rate limit, which allows bursts of up to five seconds' worth of messages. Each message counts as one, plus one
+   * for each 16 KiB of its size. Default 100.
    */
   readonly messagesPerSecond: number;
   /** The maximum number of unanswered calls. Default 64. */
   readonly openCalls: number;
-  /** The maximum number of open watches and `follow` loops. A further one fails with DL_ERR_SYSTEM_BUSY. Default 64. */
+  /** The maximum number of open watches and `follow` loops. Opening more fails with DL_ERR_SYSTEM_BUSY. Default 64. */
   readonly watches: number;
   /** Bytes that wait in this server's memory because the client does not read them. Default 8 MiB. */
   readonly unreadBytes: number;
@@ -49,7 +50,10 @@ export interface AttachOptions {
   readonly recheckMs?: number | undefined;
   /** Interval of heartbeats in milliseconds. Keep it below the idle timeout of a proxy. Default 15,000. */
   readonly heartbeatMs?: number | undefined;
-  /** Gets each kind of failure at most once a minute. You can pass a pino logger. Default: process warnings. */
+  /**
+   * Receives warnings, at most one per minute for each kind of failure. You can pass a pino logger. Default: process
+   * warnings.
+   */
   readonly logger?: Pick<Logger, "warn"> | undefined;
 }
 
@@ -75,8 +79,8 @@ const LIMITS: PageLimits = {
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
 /**
- * The maximum of all numeric options. Timers and the package `ws` take 32-bit numbers, and the browser client
- * multiplies the heartbeat interval, which must still fit.
+ * The upper limit of every numeric option. Timers and the package `ws` take 32-bit numbers. The browser client
+ * multiplies the heartbeat interval, and the product must also fit in 32 bits.
  */
 const NUMBER_MAX = 2 ** 29;
 

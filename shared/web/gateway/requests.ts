@@ -77,8 +77,8 @@ function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): ne
 }
 
 /**
- * Throws PublicError unless the key is valid, and the requested type and its method or collection are exposed to
- * browser clients. The hosts check the request again, although they do not know `types`, and also call `authorize`.
+ * Throws PublicError if the key is invalid, or if the requested type, method or collection is not exposed to browser
+ * clients. The hosts check the request again and call `authorize`, but they do not know `types`.
  */
 export function checkExposedToBrowsers(
   types: Settings["types"],

@@ -1,7 +1,7 @@
 /**
- * Sends the replies to one browser client as fast as its link delivers them, and no faster. Bytes that are written to
- * the socket cannot be overtaken, so the rest waits here, in two queues called lanes. The answers of calls have
- * priority over the updates of watches and `follow`.
+ * Sends the replies to one browser client as fast as its link delivers them, and no faster. An urgent reply cannot
+ * overtake bytes that are already written to the socket, so replies wait here instead, in two queues called lanes. The
+ * answers of calls have priority over the updates of watches and `follow`.
  *
  * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable link the client
  * and the server hear from each other between two heartbeats.

@@ -6,8 +6,8 @@
  * joins a shared upstream, the upstream is reopened for all its readers.
  *
  * The upstream is also reopened whenever a login is checked again, which makes the hosts call `authorize`. During an
- * open watch they call `authorize` again only if it uses the object's state, but a permission may depend on something
- * else.
+ * open watch, the hosts repeat that call only if `authorize` uses the object's state. That is not enough, because a
+ * permission may depend on something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";

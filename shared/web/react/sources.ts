@@ -9,8 +9,8 @@ export const NO_VALUE = Object.freeze({ value: undefined, error: undefined });
 export const NO_ROWS = Object.freeze({ rows: Object.freeze([]), error: undefined });
 
 /**
- * The part of a store that differs between a watch and `follow`. It opens the iterators ("loops") over the server's
- * replies, and remembers what they have delivered.
+ * The part of a store that differs between a watch and `follow`. A source opens iterators ("loops") over the server's
+ * replies, and remembers what those iterators have delivered.
  */
 export interface Source {
   /** The result of a hook that has nothing to show. */

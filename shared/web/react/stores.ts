@@ -2,9 +2,9 @@
  * A store runs one loop (a watch or `follow` iterator) for all components that want the same data, and keeps the value
  * that they render.
  *
- * Invariants: a store exists only while components subscribe to it. Its snapshot is replaced and never changed. What a
- * store has read in one user's name is shown only while that user is logged in, and is dropped when another user
- * connects.
+ * Invariants: a store exists only while components subscribe to it. Its `snapshot`, the value to render, is replaced
+ * and never mutated. Data that a store has read for one user is shown only while that user is logged in, and is dropped
+ * when another user connects.
  */
 
 import { backoffMs } from "../../backoff.js";
@@ -33,8 +33,8 @@ const RETRY_GAP_MS = 200;
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
 /**
- * The key under which a client keeps its stores. As a property of the client, they are garbage-collected with it, and a
- * reloaded module finds them.
+ * The key under which a client keeps its stores. The stores are a property of the client, so that they are
+ * garbage-collected with the client, and so that a reloaded module still finds them.
  */
 const STORES = Symbol.for("drumline.pageStores");
 
@@ -73,15 +73,16 @@ export function subscribe(client: Client, id: string, sourceOf: () => Source, li
 class PageStores {
   readonly byId = new Map<string, Store>();
   readonly retries = new RetryQueue();
-  /** The ids of the stores that have gained a component, and of those that have lost one. */
+  /** The ids of the stores that have gained a component and that `#settle` has yet to handle. */
   readonly gained = new Set<string>();
+  /** The ids of the stores that have lost a component and that `#settle` has yet to handle. */
   readonly lost = new Set<string>();
   #isSettling = false;
 
   /**
-   * Schedules `#settle` for when React has run all effects of a render. A store that has lost its last component must
-   * not close earlier, because it may get a new one immediately: StrictMode subscribes again, and so does a component
-   * that replaces another component.
+   * Schedules `#settle` to run after React has run all effects of a render. A store that has lost its last component
+   * must not close before then, because it may gain a subscriber immediately. That happens when StrictMode subscribes
+   * again, or when one component replaces another.
    */
   settleSoon(): void {
     if (!this.#isSettling) queueMicrotask(() => this.#settle());
@@ -141,7 +142,7 @@ class Store {
   #snapshot: object | undefined;
   /** The user who was logged in at the last change of the connection. */
   #user: string | undefined;
-  /** The user in whose name the source was read. If that user logs in again, the store resumes where it was. */
+  /** The user whose data `#source` holds. If that user logs in again, the store resumes where it stopped. */
   #owner: string | undefined;
   #loop: ObjectWatch<unknown> | undefined;
   #error: Error | undefined;
@@ -190,8 +191,8 @@ class Store {
     const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
     this.#user = user;
     this.#owner = user ?? this.#owner;
-    // An error is cleared when the client's state is "open" at a connection change, and when the user changes. The
-    // latter is for privacy: a `Refusal` can carry data, so an error belongs to its user too.
+    // Clear the error if the connection is now open. For privacy, also clear it if the user has changed: a `Refusal`
+    // can carry data that belongs to the previous user.
     const hasOldError = this.#error !== undefined && (hasChanged || this.#client.state === "open");
     if (isAnotherUser || hasOldError) this.#restart(isAnotherUser);
     else if (hasChanged && this.#snapshot !== undefined) this.#publish();
