@@ -1,7 +1,7 @@
 /**
- * The messages between a browser client and the web server. Each is one binary WebSocket message that holds one encoded
- * value (shared/objects/value.ts). Arguments, answers and rows are encoded values inside it, which the server passes
- * on.
+ * The messages between a browser client and the web server. Each message is one binary WebSocket message that holds one
+ * encoded value (shared/objects/value.ts). Arguments, answers and rows are encoded separately and nested in that value,
+ * and the server passes them on.
  *
  * Invariant: a browser client may stay open while the server is upgraded. A change that an older client or server would
  * misread needs another `PROTOCOL`. Both sides ignore fields that they do not know.
@@ -14,8 +14,9 @@ export const PROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
 /**
- * The longest timeout of a call. This timeout plus `LATE_ATTEMPT_GRACE_MS` stays below the longest time for which hosts
- * keep a stored answer. Hosts keep an answer until the call's deadline, and reject a deadline that is too far ahead.
+ * The longest timeout of a call. Hosts keep a stored answer until the call's deadline, and reject a deadline that is
+ * too far ahead. So this timeout plus `LATE_ATTEMPT_GRACE_MS` must stay below the longest time for which hosts keep an
+ * answer.
  */
 export const TIMEOUT_MAX_MS = 240_000;
 /** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */
@@ -77,7 +78,10 @@ export type Request =
   | { readonly kind: "taken"; readonly id: number; readonly bytes: number }
   | { readonly kind: "beat"; readonly token: number };
 
-/** The server's first message. It has the limits that the client enforces itself, and the time of the hosts. */
+/**
+ * The server's first message. It has the limits that the client must enforce on itself, and the current time on the
+ * hosts.
+ */
 export interface Welcome {
   readonly kind: "welcome";
   readonly caller: string;
@@ -111,9 +115,9 @@ export interface Answer {
 }
 
 /**
- * A reply to `follow`. It has all rows after the reader's position up to the key `upTo`, as an encoded list of pairs of
- * a key and an encoded value. `born` identifies the collection (see `FollowPosition`). From version 0.5 on, a server
- * answers each `follow` that it accepts, even if the list is empty.
+ * A reply to `follow`. It has all rows after the reader's position, up to the key `upTo`. `value` is the encoded list
+ * of these rows, and each row is a pair [key, encoded value]. `born` identifies the collection (see `FollowPosition`).
+ * From version 0.5 on, a server answers each `follow` that it accepts, even if the list is empty.
  */
 export interface Rows {
   readonly kind: "rows";
@@ -137,7 +141,7 @@ export interface Failure {
   readonly outcome: Outcome;
   /** The shard's current time, if the shard has rejected the call because of its deadline `latestMs`. */
   readonly timeMs: number | undefined;
-  /** The failure is temporary, such as an election, so the client opens a watch or `follow` again. */
+  /** True if the failure is temporary, as during an election. The client then reopens the watch or `follow`. */
   readonly isPassing: boolean;
 }
 

@@ -18,15 +18,15 @@ export function errorOf({ code, detail }: Failure, outcome: Outcome): OpError {
   return new OpError(isErrorCode(code) ? code : "DL_ERR_INTERNAL", detail, { outcome });
 }
 
-/** The error for a request that is so large that the server would close the connection. Otherwise undefined. */
+/** Returns an error if the request is so large that the server would close the connection, and otherwise undefined. */
 export function sizeErrorOf({ length }: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome === undefined || length <= welcome.messageBytes) return undefined;
   return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the request has ${length} bytes, at most ${welcome.messageBytes}`);
 }
 
 /**
- * Returns an error if the arguments contain a Date and the server is too old to read it, because that server would
- * close the connection.
+ * Returns an error if the arguments contain a Date and the server is too old to read Dates. Such a server would close
+ * the connection if it received the request.
  */
 export function dateErrorOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome?.takesDates === true || !containsDate(args)) return undefined;

@@ -75,7 +75,8 @@ export class Subscriptions {
     const values = this.#read(subscription, signal, (cursor) => watch[ON_POSITION]?.(cursor));
     const watch: ObjectWatch<unknown> & PositionListener = {
       next: () => values.next(),
-      // End the subscription first: a generator that waits for a reply would not handle `return` until that arrives.
+      // End the subscription first. Otherwise a generator that is waiting for a reply would handle `return` only after
+      // the reply arrives.
       return: () => {
         this.#finish(subscription, "left");
         return values.return(undefined);
@@ -122,8 +123,8 @@ export class Subscriptions {
   }
 
   /**
-   * Returns the next request to send. `stop` requests come first, because they free capacity in the server's limit of
-   * watches.
+   * Returns the next request to send. `stop` requests come first, because the server limits the number of open watches,
+   * and each `stop` frees a slot.
    */
   next(): Uint8Array | undefined {
     const stopped = this.#toStop.shift();

@@ -1,7 +1,7 @@
 /**
- * Encodes and decodes values in browsers. shared/objects/value.ts describes the format; that implementation needs
- * `Buffer`, and is several times as large. values.test.ts compares the two. The reader trusts its input, which comes
- * from the application's own server.
+ * Encodes and decodes values in browsers. shared/objects/value.ts describes the format and implements it too, but needs
+ * `Buffer` and is several times as large. values.test.ts compares the two implementations. The decoder in this file
+ * trusts its input, which comes from the application's own server.
  */
 
 import { OpError } from "../../errors.js";

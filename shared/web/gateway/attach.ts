@@ -19,12 +19,12 @@ import type { BrowserRoute } from "./route.js";
 /** The WebSocket gateway that `attach` has added to one path of a server, with its browser connections. */
 export interface Attachment {
   /**
-   * Calls `authenticate` again now, for the connections of one user or for all, and closes those whose login has ended.
-   * On the remaining connections, watches and `follow` loops must pass `authorize` again. Call it after a logout, or
-   * when a user loses a permission.
+   * Calls `authenticate` again now, for the connections of the user `caller` or of all users, and closes each
+   * connection whose login has ended. On the remaining connections, watches and `follow` loops must pass `authorize`
+   * again. Call this method after a logout, or when a user loses a permission.
    */
   recheck(caller?: string): Promise<void>;
-  /** Counts since `attach`, for the application's metrics. */
+  /** Returns the gateway's statistics since the call of `attach`, for the application's metrics. */
   stats(): PageStats;
   /**
    * Closes all connections and frees the path. The browser clients then try to reconnect. The HTTP server cannot finish

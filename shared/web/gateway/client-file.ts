@@ -1,4 +1,4 @@
-/** Serves `drumline/browser` as one file, which the build has bundled, to web pages that use no bundler. */
+/** Serves `drumline/browser` to web pages that use no bundler. The build has bundled that module into one file. */
 import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { IncomingMessage, ServerResponse } from "node:http";

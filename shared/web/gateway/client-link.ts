@@ -1,12 +1,14 @@
 /**
- * What the server knows about the link to one browser client: whether the client is still there, and how many bytes are
- * in flight. The buffers of the kernel and of proxies hide both, so the server inserts `beat` messages into the stream,
- * at each heartbeat interval, after every `MARK_BYTES`, and in reply to a `ping`. The client echoes the token of each
- * beat, which proves that it has read everything before that beat. Tokens are random, so a client must read to answer.
+ * Tracks the link to one browser client: whether the client is still there, and how many bytes are in flight. The
+ * buffers of the kernel and of proxies hide both facts, so the server inserts `beat` messages into the stream. It sends
+ * a beat at each heartbeat interval, after every `MARK_BYTES`, and in reply to a `ping`.
+ *
+ * The client echoes the token of each beat, which proves that the client has read everything before that beat. Tokens
+ * are random, so a client cannot answer a beat without reading it.
  */
 import type { Context } from "./route.js";
 
-/** A client is silent when another heartbeat is due, and this many heartbeats have passed without an answer. */
+/** A client counts as silent if it has left this many heartbeats unanswered when the next heartbeat is due. */
 const HEARTBEATS_MAX = 2;
 /**
  * A client that sends this many bytes between two heartbeats does not count as silent. It is uploading a large call,
@@ -23,14 +25,15 @@ const WINDOW_BYTES_MIN = 32 * 1024;
 const WINDOW_BYTES_MAX = 4 * 1024 * 1024;
 /**
  * The window (the limit on unacknowledged bytes) is `WINDOW_BYTES_MIN` plus the bytes that the link has delivered in
- * about the last `WINDOW_MS`, and at most `WINDOW_BYTES_MAX`. Below that maximum, a full window takes about this long
- * to drain, plus the time that the link needs for `WINDOW_BYTES_MIN`. That is also how long the answer to a call waits
- * behind other bytes in flight.
+ * about the last `WINDOW_MS`. It is capped at `WINDOW_BYTES_MAX`.
+ *
+ * Below that cap, draining a full window takes about `WINDOW_MS`, plus the time to deliver `WINDOW_BYTES_MIN`. The
+ * answer to a call waits equally long behind other bytes in flight.
  */
 const WINDOW_MS = 1_000;
 /**
- * A client with this many unacknowledged beats is disconnected. It is far more than a full window contains. The limit
- * bounds the memory for a client that sends, but never reads.
+ * A client with this many unacknowledged beats is disconnected. A full window contains far fewer beats. The limit
+ * bounds the memory that the server uses for a client that sends, but never reads.
  */
 const MARKS_MAX = 1_024;
 
@@ -39,14 +42,17 @@ export class ClientLink {
   readonly #env: Pick<Context["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
   /**
-   * The `beat` messages that the client has not acknowledged yet, each with the total number of bytes that were sent
-   * before it. Its acknowledgment shows that these bytes were delivered.
+   * The `beat` messages that the client has not acknowledged yet. `sent` is the total number of bytes that were sent
+   * before the beat. The acknowledgment of the beat shows that these bytes were delivered.
    */
   readonly #marks: { readonly token: number; readonly sent: number }[] = [];
   #sent = 0;
   #marked = 0;
   #delivered = 0;
-  /** Recently delivered bytes at the time `#recentMs`. The sum decays exponentially, with `WINDOW_MS` as time constant. */
+  /**
+   * The sum of recently delivered bytes, as of the time `#recentMs`. The sum decays exponentially, with `WINDOW_MS` as
+   * the time constant.
+   */
   #recent = 0;
   #recentMs = 0;
   #heartbeats = 0;

@@ -22,8 +22,8 @@ const NAME_CHARS_MAX = 256;
 const SHOWN_CHARS_MAX = 200;
 
 /**
- * The result of authenticating a connection: the name of the user, or else the reason for the refusal, as the name of a
- * counter in `PageStats.refused`.
+ * The result of authenticating a connection: either the user's name, or the reason for the refusal. Each reason is the
+ * name of a counter in `PageStats.refused`.
  */
 type Verdict = { readonly caller: string } | "login" | "authenticate";
 
@@ -64,8 +64,8 @@ export class ConnectionAuthenticator {
       if (caller === undefined) return;
       const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
       this.#keep(connection, request);
-      // `recheck` was called while this connection was being authenticated, and has missed it. The user may have logged
-      // out after `authenticate` read the session, so check again.
+      // If `recheck` was called while this connection was being authenticated, that call has missed the connection. The
+      // user may have logged out after `authenticate` read the session, so check again.
       if (rechecks !== this.#rechecks) void this.#recheck(connection, request);
     });
   }
@@ -137,9 +137,9 @@ export class ConnectionAuthenticator {
   }
 
   /**
-   * Authenticates an open connection again. Unless `authenticate` returns the same user, the connection is closed with
-   * a code that lets the client reconnect, because its cookie may have been renewed meanwhile. The new connection is
-   * then authenticated as usual.
+   * Authenticates an open connection again, and closes it unless `authenticate` returns the same user. The close code
+   * lets the client reconnect, because the client's cookie may have been renewed meanwhile. The new connection is then
+   * authenticated as usual.
    */
   async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
@@ -155,8 +155,8 @@ export class ConnectionAuthenticator {
       const caller = await new Promise((resolve, reject) => {
         const timer = env.timers.after(AUTHENTICATE_MS, () => reject(new Error(`no answer in ${AUTHENTICATE_MS} ms`)));
         cancel = () => timer.cancel();
-        // Middleware caches the session on the request. `Object.create` gives each check a fresh view of the request,
-        // which receives that cache instead. So the next check looks the session up again.
+        // Middleware caches the session on the request object. `Object.create` gives each check a fresh view of the
+        // request, so the session is cached only on that view, and the next check looks the session up again.
         Promise.resolve(settings.authenticate(Object.create(request))).then(resolve, reject);
       });
       if (caller === undefined || caller === null || caller === false || caller === "") return "login";

@@ -1,10 +1,10 @@
 /**
- * The connection of one browser client. It reads the client's requests, enforces its limits, and calls the hosts in its
- * user's name.
+ * The connection of one browser client. The connection reads the client's requests, enforces the limits, and calls the
+ * hosts in the name of the client's user.
  *
  * Invariants: the id of a call is derived from the caller, so no browser can name another user's call. The calls to one
- * object run one after the other, so their order survives retries. A connection's limits bound the memory that it can
- * make this process hold.
+ * object run one after the other, so their order survives retries. The limits bound the memory that one client can make
+ * this process hold.
  */
 
 import { createHash } from "node:crypto";
@@ -40,8 +40,8 @@ const CLOSING_MS = 1_000;
 /** The server's token bucket is five times as large as the client's, because networks deliver messages in bursts. */
 const BURST_SECONDS = 5;
 /**
- * Expected acknowledgments below this size are exempt from the rate limit. A real one is never larger, so a larger
- * acknowledgment must have been padded by the client, and is counted.
+ * Expected acknowledgments below this size are exempt from the rate limit. A normal acknowledgment is never larger, so
+ * a larger message must have been padded by the client, and counts towards the limit.
  */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
@@ -76,8 +76,8 @@ export class Connection {
   #failureBytes = 0;
   readonly #link: ClientLink;
   /**
-   * Queues and paces the replies. It is set once the client has shown that it can read replies in parts. Clients of
-   * version 0.3 cannot, and get each reply immediately and in one piece.
+   * Queues and paces the replies. The field is set once the client has shown that it can read replies in parts. Clients
+   * of version 0.3 cannot read parts, so they get each reply immediately and in one piece.
    */
   #sender: Sender | undefined;
   /**
@@ -147,8 +147,8 @@ export class Connection {
 
   /** Writes a frame immediately, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
-    // Without a `Sender`, unread frames pile up in the socket's buffer, so its size is checked against the limit. With
-    // a `Sender` there is no need, because it keeps that buffer small.
+    // Without a `Sender`, unread frames pile up in the socket's buffer, so check the buffer's size against the limit. A
+    // `Sender` keeps that buffer small, which makes the check unnecessary.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
@@ -212,8 +212,8 @@ export class Connection {
   }
 
   /**
-   * Handles an acknowledgment (`taken` or `beat`). Returns true if the server expected it, so that it does not count
-   * towards the rate limit.
+   * Handles an acknowledgment (`taken` or `beat`). Returns true if the server expected the acknowledgment, which
+   * exempts it from the rate limit.
    */
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
@@ -224,9 +224,9 @@ export class Connection {
 
   #onPing(): void {
     if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
-    // Each ping after the first is answered with a `beat` (a heartbeat), but a new beat is sent only if none is
-    // outstanding. The client answers each beat on arrival, so its answers to all beats that it has received came
-    // before this ping. An outstanding beat is therefore still on its way to the client, and will serve as the reply.
+    // Answer each later ping with a `beat` (a heartbeat), unless a beat is still unacknowledged. The client
+    // acknowledges each beat on arrival, so it has acknowledged all the beats that it received before this ping. An
+    // unacknowledged beat is therefore still on its way to the client, and will serve as the reply.
     else if (!this.#link.awaitsAnswer) this.#link.beat();
   }
 
@@ -235,8 +235,8 @@ export class Connection {
     this.#sender?.flush();
     if (this.isCongested) return;
     for (const outlet of this.#outlets.values()) outlet.wake();
-    // Move the first subscription to the end, so that they take turns: the first to wake may fill the whole send
-    // window.
+    // Move the first subscription to the end, so that the subscriptions take turns. The subscription that wakes first
+    // may fill the whole send window.
     const [first] = this.#outlets.values();
     if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
@@ -285,9 +285,9 @@ export class Connection {
   }
 
   /**
-   * Repeats a call whose large answer was dropped, as soon as the waiting answers are within `unreadBytes` again. The
-   * size of an answer is not known before the call, so answers must sometimes be dropped: keeping them all would exceed
-   * that limit. A repeated command keeps its call id, and so gets its stored answer instead of running again.
+   * Repeats a call whose large answer was dropped, as soon as the waiting answers are within `unreadBytes` again.
+   * Answers must sometimes be dropped to stay within that limit, because their size is not known before the call. A
+   * repeated command keeps its call id, and so gets its stored answer instead of running again.
    */
   #repeat(request: CallRequest, endMs: number): Promise<unknown> {
     this.#lastRepeat = this.#lastRepeat.then(async () => {
@@ -375,9 +375,8 @@ export class Connection {
 const CAUSED_BY_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
 
 /**
- * Counts the error, logs it unless the browser is at fault, and returns the reply. The reply includes the error's text
- * for only a few errors, because the text of all others may hold exceptions of the application, addresses of hosts or
- * names of certificates.
+ * Counts the error, logs it unless the browser is at fault, and returns the reply. For most errors, the reply omits the
+ * error's text, because that text may contain exceptions of the application, host addresses or certificate names.
  */
 function failureOf(
   thrown: unknown,

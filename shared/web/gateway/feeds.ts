@@ -1,17 +1,18 @@
 /**
  * Serves `follow` to browsers. In this file a page is a page of rows, and a reader is one `follow` of one browser.
  *
- * A reader first reads individually, in its user's name, so it passes `authorize`. When the reader has reached the end,
- * it joins the collection's feed: a shared read that fetches each new row once for all its readers. A reader that
- * cannot keep up leaves the feed and reads individually again, so it delays nobody, and no rows are kept for it.
+ * A reader first reads individually, in its user's name, so that `authorize` checks that user. When the reader has
+ * reached the end of the collection, it joins the collection's feed. A feed is a shared read that fetches each new row
+ * once for all its readers. A reader that cannot keep up leaves the feed and reads individually again. So a slow reader
+ * delays nobody, and no rows are kept for it.
  *
  * Invariants: a reader gets rows from a feed only after an individual read, and only rows appended since then. A
- * reader's position is never before the feed's position, so it misses no row. Only an individual read decides that the
- * reader's object was replaced.
+ * reader's position is never before the feed's position, so the reader misses no row. Only an individual read decides
+ * that the reader's object was replaced.
  *
  * If `authorize` uses the object's state, each page has a `stamp`: a random id of the state on which the host called
- * `authorize`. The feed then lists its readers' users in each request, and a reader gets a page only if the host has
- * authorized its user on that state. A reader learns that it is refused only from an individual read.
+ * `authorize`. The feed then lists its readers' users in each request. A reader gets a page only if the host has
+ * authorized the reader's user on that state. Only an individual read tells a reader that it is refused.
  */
 
 import { pause } from "../../env/env.js";
@@ -84,10 +85,10 @@ export class Feeds {
         return;
       }
       reader.stamp = page.stamp;
-      // The browser must know its complete position, to resume from there after a lost connection. So a reply without
-      // rows is also sent if `born` has changed, or if the object has appeared for a reader with `untilRemoved`.
-      // The first reply is always sent, even without rows. It gives the position that the option `last` resolved to. It
-      // also lets a React hook whose earlier attempt was refused see that it is allowed now.
+      // The browser must know its complete position, to resume from there after a lost connection. So a reply is sent
+      // even without rows if `born` has changed, or if the object has appeared for a reader with `untilRemoved`.
+      // The first reply is always sent. It tells the browser the position that the option `last` resolved to. If a
+      // React hook's earlier attempt was refused, the first reply also tells the hook that access is now allowed.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (isFirst || page.rows.length > 0 || born !== position.born || appears) {
         const reply = advance(reader, page, encodeValue(page.rows, "rows"));
@@ -219,8 +220,8 @@ class Feed implements FollowPosition {
     for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
       const tail = unwrapAnswer(decodeWatchAnswer(value, index)) as CollectionTail;
       if (!this.#adopt(tail)) return;
-      // If the state has changed since a reader was authorized, read a page even without a new row. A reader that has
-      // lost its permission must learn that.
+      // If the object's state has changed since a reader was authorized, read a page even if there is no new row. The
+      // reader may have lost its permission, and must then be told.
       let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
       for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
     }
@@ -258,10 +259,11 @@ class Feed implements FollowPosition {
       return undefined;
     }
     const { stamp, refused } = page;
-    // A page without `refused` means that the host has not checked the individual readers, which is normal if
-    // `authorize` ignores the state. A necessary check is missing if a host older than version 0.4 has ignored the
-    // listed readers, or if `authorize` has only just begun to use the state, so that the request listed no readers.
-    // In these two cases, all readers of the group must leave the feed and read individually.
+    // A page without `refused` means that the host has not checked the individual readers. That is normal if
+    // `authorize` ignores the state. But in two cases a necessary check is missing, so all readers of the group must
+    // leave the feed and read individually:
+    // - The request listed readers, but a host older than version 0.4 has ignored the list.
+    // - The request listed no readers, because `authorize` has only just begun to use the state.
     const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
     const names = new Set(refused);
     this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
@@ -275,9 +277,11 @@ class Feed implements FollowPosition {
 
   /**
    * Compares the feed with the collection's current state, and returns false if the collection was removed or replaced.
-   * `born` identifies the collection, and changes if its object is removed and created again. The feed's `born` is 0
-   * while it has seen no row. In that case the feed adopts the given `born`, and removes two kinds of readers: those
-   * whose position is in an earlier collection, and those with `untilRemoved` whose object was created or removed.
+   * `born` identifies the collection, and changes if the collection's object is removed and created again.
+   *
+   * The feed's `born` is 0 while the feed has seen no row. In that case the feed adopts the given `born`, and removes:
+   * - readers whose position is in an earlier collection
+   * - readers with `untilRemoved` whose object was created or removed
    */
   #adopt({ exists, born }: CollectionTail): boolean {
     if (this.born !== 0) return born === this.born;
@@ -291,9 +295,9 @@ class Feed implements FollowPosition {
   }
 
   /**
-   * Sends the pages to their readers. If that was slow, it pauses, so that a feed with many readers takes at most half
-   * of the web server's time. Rows that are appended during the pause are sent together, which costs the server and the
-   * browsers hardly more than one row.
+   * Sends the pages to their readers. If the sending was slow, the feed then pauses, so that a feed with many readers
+   * takes at most half of the web server's time. Rows that are appended during the pause are sent together, which costs
+   * the server and the browsers hardly more than sending one row.
    */
   async #broadcast(deliveries: readonly Delivery[]): Promise<void> {
     const { now, timers } = this.#context.env;
