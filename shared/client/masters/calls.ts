@@ -28,7 +28,7 @@ export class MasterCalls {
   readonly #clients: readonly { readonly address: string; readonly client: Client }[];
   #isClosed = false;
 
-  /** `addresses`: host:port of gRPC APIs, in the order in which they are tried. */
+  /** `addresses` lists the host:port of each master's gRPC API, in the order in which the masters are tried. */
   constructor(addresses: readonly string[], access: Access) {
     this.addresses = addresses;
     this.#clients = addresses.map((address) => ({ address, client: new GrpcClient(address, access) }));
@@ -45,7 +45,7 @@ export class MasterCalls {
   }
 
   /**
-   * Calls a server-streaming method. Until the first reply arrives, the call is retried like any other, for
+   * Calls a server-streaming method. Until the first reply arrives, the call is retried like a unary call, for up to
    * `timeoutMs`.
    */
   async *stream<Sent, ReplyGot>(

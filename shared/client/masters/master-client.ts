@@ -1,6 +1,6 @@
 /**
- * MasterClient: manages the shards, the hosts and the masters of a deployment. The command line is built on it, so
- * calls, roles and errors are the same there.
+ * MasterClient manages the shards, the hosts and the masters of a deployment. The command line is built on
+ * MasterClient, so both have the same calls, access roles and errors.
  */
 import { Access, type ClientAccess } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
@@ -110,9 +110,10 @@ export class MasterClient {
   readonly #link: MasterLink;
 
   /**
-   * `addresses`: host:port of the masters' gRPC API, as an array or a comma-separated string. One master is enough;
-   * with several, the client survives the loss of one. `options.timeoutMs` applies to calls that give none
-   * (default 10,000). Connects at the first call. Throws DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
+   * `addresses` lists the host:port of each master's gRPC API, as an array or a comma-separated string. One address is
+   * enough; with several, the client survives the loss of a master. `options.timeoutMs` is the timeout of calls that do
+   * not set their own (default 10,000). The client connects at the first call. Throws DL_ERR_INVALID_ADDRESS or
+   * DL_ERR_INVALID_CONFIG.
    */
   constructor(
     addresses: string | readonly string[],
@@ -164,13 +165,13 @@ export class MasterClient {
     return shardId;
   }
 
-  /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
+  /** Creates `count` shards with the same options. If there are several, their names end in -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
     checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.createShard);
     return (await this.detailed.createShards(count, options)).shardIds;
   }
 
-  /** Lets the masters manage a shard that was started manually. `adopted` is false if they already do. */
+  /** Lets the masters manage a shard that was started manually. `adopted` is false if they already manage it. */
   async adoptShard(
     shardId: ShardId,
     options?: OrderOptions & { readonly name?: string },
@@ -200,7 +201,7 @@ export class MasterClient {
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
-  /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND. */
+  /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND if the shard does not exist. */
   async shard(shard: ShardRef, options?: ClientCallOptions): Promise<ManagedShard> {
     const ask = this.#link.ask(options);
     return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await resolveShardRef(ask, shard) }));
@@ -275,8 +276,8 @@ export class MasterClient {
   }
 
   /**
-   * Changes the desired members or placement of all shards that match the selection. Changes none of them if one change
-   * would be refused. After an error, repeat the call to change the remaining shards.
+   * Changes the desired members or placement of all shards that match the selection. If the masters would refuse the
+   * change for any shard, no shard is changed. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     checkSelection(this.#link.check, selection);
@@ -299,9 +300,9 @@ export class MasterClient {
   }
 
   /**
-   * Transfers the leadership of a shard to the voter on this host, and resolves when it leads. Rejects with
-   * DL_ERR_UNSAFE if the host must not lead, and with DL_ERR_TIMEOUT if the transfer takes longer than `timeoutMs`
-   * (default 60,000).
+   * Transfers the leadership of a shard to the voter on `host`, and resolves when that voter leads. Rejects with
+   * DL_ERR_UNSAFE if the host is not allowed to lead, and with DL_ERR_TIMEOUT if the transfer takes longer than
+   * `timeoutMs` (default 60,000).
    */
   async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
     await this.detailed.moveLeader(shard, host, options);
@@ -325,9 +326,9 @@ export class MasterClient {
   }
 
   /**
-   * Compares the states of the replicas of shards, and resolves when that has ended. A minority that differs is
-   * quarantined and replaced. Rejects with DL_ERR_TIMEOUT after `timeoutMs`, or by default after 60 seconds without
-   * progress. The masters continue in both cases.
+   * Compares the states of each shard's replicas, and resolves when the comparison has ended. Replicas that differ from
+   * the majority are quarantined and replaced. Rejects with DL_ERR_TIMEOUT after `timeoutMs`, or by default after 60
+   * seconds without progress. The masters continue the scrub after either timeout.
    */
   async scrub(options?: ScrubOptions): Promise<ScrubResult> {
     checkChangeOptions(this.#link.check, options, MASTER_OPTION_NAMES.scrub);
@@ -352,7 +353,9 @@ export class MasterClient {
     });
   }
 
-  /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
+  /**
+   * Releases the replicas that `scrub` has quarantined in a shard, so that they can run again. Resolves to their ids.
+   */
   async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.audit);
     const request = { shardId: await resolveShardRef(ask, shard), ...auditRequestFields(options) };
@@ -389,7 +392,10 @@ export class MasterClient {
     };
   }
 
-  /** Backs up the masters' state and all shards, and verifies the backup. Waits until it ends, or for `timeoutMs`. */
+  /**
+   * Backs up the masters' state and all shards, and verifies the backup. Waits until the backup ends, but no longer
+   * than `timeoutMs`.
+   */
   async backup(options: BackupOptions): Promise<Backup> {
     const begun = await this.backups.begin(options);
     const ended = begun.running ? await this.backups.wait(begun.id, pollCallOptions(options)) : begun;
@@ -397,8 +403,8 @@ export class MasterClient {
   }
 
   /**
-   * Restores shards whose members have all lost their data, from a backup that masters and hosts share. Resolves to a
-   * description of the plan; `waitForShards` waits until all replicas run.
+   * Restores shards whose members have all lost their data. The backup must be in a directory that masters and hosts
+   * share. Resolves to a description of the plan; `waitForShards` waits until all replicas run.
    */
   async restoreShards(options: RestoreShardsOptions): Promise<readonly string[]> {
     return (await this.detailed.restoreShards(options)).plan;
@@ -418,7 +424,7 @@ export class MasterClient {
     return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
-  /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
+  /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND if the keyspace does not exist. */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
     if (name === "") throw invalid("the name of the keyspace is empty");
     const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
@@ -444,9 +450,10 @@ export class MasterClient {
   }
 
   /**
-   * Changes the desired members or placement of all shards of a keyspace, or of none if one change would be refused.
-   * With `shards` the masters split shards, one at a time; `waitForSplits` waits for that. Resolves to a description of
-   * what will happen. Rejects with DL_ERR_VERSION below feature level 3, or below level 4 if `shards` is given.
+   * Changes the desired members or placement of all shards of a keyspace. If the masters would refuse the change for
+   * any shard, no shard is changed. With the `shards` option, the masters split shards one at a time; `waitForSplits`
+   * waits for the splits. Resolves to a description of what will happen. Rejects with DL_ERR_VERSION below feature
+   * level 3, or below level 4 if `shards` is given.
    */
   async changeKeyspace(name: string, options: ChangeKeyspaceOptions): Promise<readonly string[]> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeKeyspace);
@@ -648,7 +655,10 @@ export class MasterClient {
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
   }
 
-  /** Resolves when the operation has ended; its `state` has the result. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+  /**
+   * Resolves to the operation when it has ended; its `state` gives the result. Rejects with DL_ERR_OPERATION_NOT_FOUND
+   * if the masters do not list the operation.
+   */
   async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
     checkQueryOptions(this.#link.check, options, MASTER_OPTION_NAMES.wait);
     return await this.#link.until(options, async () => {

@@ -1,6 +1,6 @@
 /**
- * Implements `MasterClient.detailed`. The methods of MasterClient with the same names call these methods, and return
- * only a part of their results.
+ * Implements `MasterClient.detailed`. For each method here, MasterClient has a method of the same name that calls it
+ * and returns only a part of the result.
  */
 
 import { invalid } from "../../input/arguments.js";

@@ -27,8 +27,8 @@ export class MasterLink {
   }
 
   /**
-   * Like `ask`, for a request that changes something. It checks the options more strictly, and throws
-   * DL_ERR_INVALID_ARGUMENT if the request would not do what they say.
+   * Like `ask`, but for a request that changes something. Checks the options more strictly, and throws
+   * DL_ERR_INVALID_ARGUMENT if the request cannot honor an option, such as an unsupported `dryRun`.
    */
   change(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): MastersCaller {
     checkChangeOptions(this.check, options, names);
@@ -45,9 +45,9 @@ export class MasterLink {
   }
 
   /**
-   * Calls `poll` repeatedly until it returns `done`. Unless `failFast` is set, it keeps polling while the masters are
-   * unavailable or have no leader. The default timeout restarts whenever `progress` grows. A timeout that the caller
-   * has set limits the whole wait.
+   * Calls `poll` repeatedly until `poll` returns `done`. Unless `failFast` is set, polling continues while the masters
+   * are unavailable or have no leader. If the caller has set `timeoutMs`, that timeout limits the whole wait. Otherwise
+   * the default timeout applies, and restarts whenever `progress` grows.
    */
   async until<T>(
     options: WaitOptions<never> | undefined,
@@ -99,8 +99,8 @@ export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Prom
 }
 
 /**
- * Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". `all` completes
- * that error's message with what the call does without a list, for example "compare all".
+ * Resolves shard names to ids. Rejects an empty list, which the masters would read as "all shards". The error message
+ * then advises to omit the list, and ends with `all`: what the call does without a list, such as "compare all".
  */
 export async function resolveShardRefs(
   ask: MastersCaller,

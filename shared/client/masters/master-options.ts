@@ -1,6 +1,6 @@
 /**
- * Checks the options of MasterClient. A request that changes something is rejected if it would not do what its options
- * say. Other fields that have no effect get a warning.
+ * Checks the options of MasterClient calls. A request that changes something is rejected if it cannot honor an option,
+ * such as an unsupported `dryRun`. Any other option that has no effect causes a warning.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../input/arguments.js";
@@ -80,7 +80,7 @@ const SWITCHES: ReadonlySet<string> = new Set([
   "failFast",
 ]);
 
-/** The minimum value of these integer options. Where it is 1, the protocol would read a 0 as "not given". */
+/** The minimum of each integer option. Some have a minimum of 1, because the protocol reads 0 as "not given". */
 const COUNTS: ReadonlyMap<string, number> = new Map([
   ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),

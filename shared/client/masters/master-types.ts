@@ -37,9 +37,12 @@ export interface CreateShardOptions extends ShardWish, ClientCallOptions {
 export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
   /** Name of the app of its shards, as the hosts define it. */
   readonly app: string;
-  /** Where replicas keep the objects. It can be changed only through a backup. Default "memory". */
+  /** Where replicas keep the objects. Changing the storage later requires a backup and a restore. Default "memory". */
   readonly storage?: ObjectStorage;
-  /** Number of shards, which can be raised later and never lowered. With "auto" the masters choose it. Default 16. */
+  /**
+   * Number of shards, which can be raised later but never lowered. With "auto" the masters choose the number. Default
+   * 16.
+   */
   readonly shards?: number | "auto";
   /**
    * Existing shards that already have the objects, in the order of their slots (the hash ranges of their keys).
@@ -51,7 +54,7 @@ export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCa
 /** Author and reason of a change, for the masters' history. */
 export interface AuditOptions extends ClientCallOptions {
   readonly reason?: string;
-  /** Default: user and machine of this process. */
+  /** The author of the change. Default: the user name and the machine name of this process. */
   readonly by?: string;
 }
 
@@ -77,12 +80,13 @@ export interface ChangeShardOptions extends ShardWish, OrderOptions {
 
 /** Options of `moveReplica`. */
 export interface MoveReplicaOptions extends OrderOptions {
-  /** The replica's current host and its new host. Each is an id, a prefix of an id, or a Raft address. */
+  /** The replica's current host, as an id, a prefix of an id, or a Raft address. */
   readonly from: string;
+  /** The replica's new host, as an id, a prefix of an id, or a Raft address. */
   readonly to: string;
   /**
-   * Accepts the new host even if more members of the shard than before then share a machine, a zone, a region or a
-   * host label. Default false.
+   * Accepts the new host even if the move increases the number of the shard's members that share a machine, a zone, a
+   * region or a host label. Default false.
    */
   readonly force?: boolean;
 }
@@ -91,15 +95,21 @@ export interface MoveReplicaOptions extends OrderOptions {
  * Limits on how many repairs, moves and requests the masters run concurrently, and on the rate of snapshot transfers.
  */
 export interface WorkLimits {
-  /** Replicas that are copied concurrently in the deployment, for repairs and for balancing. Default 64. */
+  /**
+   * The maximum number of replicas that are copied concurrently in the whole deployment, for repairs and for balancing.
+   * Default 64.
+   */
   readonly copies: number;
-  /** Replicas that are copied to one host concurrently. Default 8. */
+  /** The maximum number of replicas that are copied to one host concurrently. Default 8. */
   readonly copiesPerHost: number;
   /** The maximum number of concurrent replica restarts on one host. Default 64. */
   readonly restartsPerHost: number;
   /** The maximum number of concurrent requests from the masters to one host. Default 256. */
   readonly requestsPerHost: number;
-  /** Rate at which each host sends, and receives, snapshots; at least 1,000,000. Default 0: the host's own setting. */
+  /**
+   * The maximum rate at which each host sends snapshots, and at which it receives them. A limit must be at least
+   * 1,000,000. Default 0, which means that each host uses its own setting.
+   */
   readonly snapshotBytesPerSecond: number;
 }
 
@@ -107,7 +117,7 @@ export interface WorkLimits {
 export interface RestoreShardsOptions extends OrderOptions {
   /** Directory of one backup, as masters and hosts see it. */
   readonly from: string;
-  /** Default: all shards whose data is lost. */
+  /** The shards to restore. Default: all shards whose data is lost. */
   readonly shards?: readonly ShardRef[];
 }
 
@@ -178,7 +188,10 @@ export interface MastersStatus {
    * machine, a zone, or the label of a `vary` placement rule.
    */
   readonly shardsNotSpread?: number;
-  /** True if no leading master could be asked, or it is cut off from NATS. The four numbers above are then 0. */
+  /**
+   * True if no leading master could be asked, or if the leading master is cut off from NATS. `shardsDegraded`,
+   * `shardsUnavailable`, `shardsRefusingWrites` and `shardsNotSpread` are then 0.
+   */
   readonly shardsUnknown?: boolean;
   readonly operationsOpen: number;
   readonly featureLevel: number;
@@ -208,13 +221,13 @@ export interface WaitOptions<Progress> extends ClientCallOptions {
   readonly failFast?: boolean;
 }
 
-/**
- * The progress of a drain. `left` is the number of shard members that are still on the hosts, and `from` is their
- * number at the start of the drain. `remainingMs` is the estimated remaining time, or 0 if it is unknown.
- */
+/** The progress of a drain. */
 export interface DrainProgress {
+  /** The number of shard members that are still on the hosts. */
   readonly left: number;
+  /** The number of shard members that were on the hosts when the drain started. */
   readonly from: number;
+  /** The estimated remaining time, or 0 if it is unknown. */
   readonly remainingMs: number;
 }
 
@@ -237,13 +250,13 @@ export interface EndedBackup {
 export interface BackupStatus {
   /** A human-readable summary of the fields below. */
   readonly text: string;
-  /** The last backup has failed, or a scheduled one is more than six hours late. */
+  /** True if the last backup has failed, or if a scheduled backup is more than six hours late. */
   readonly needsAttention: boolean;
   /** The setting `backupSchedule`; "" if no backups are scheduled. */
   readonly schedule: string;
   /**
-   * The first scheduled time whose backup has not ended; 0 if there is none. It is in the past while that backup runs,
-   * or if it was missed.
+   * The time of the earliest scheduled backup that has not ended, or 0 if there is none. This time is in the past while
+   * that backup runs, or if the backup was missed.
    */
   readonly dueAtMs: number;
   /** The id of the running backup, or "" if no backup runs. */
@@ -265,7 +278,7 @@ export interface CertificateEnd {
 export interface CertificateStatus {
   /** A human-readable summary of the fields below. */
   readonly text: string;
-  /** A certificate or the CA has less than 21 days left. */
+  /** True if a certificate or the CA expires in less than 21 days. */
   readonly needsAttention: boolean;
   /** The certificates, sorted by expiry with the earliest first. */
   readonly certificates: readonly CertificateEnd[];
@@ -277,20 +290,23 @@ export interface CertificateStatus {
   readonly unknown: readonly string[];
 }
 
-/** The status with all that the answering master knows. Values that its version does not report are 0 or empty. */
+/**
+ * The full status, as the answering master knows it. Fields that this master's version does not report are 0 or empty.
+ */
 export interface DetailedStatus extends MastersStatus {
-  /** Version and replica id of the answering master, and whether it is connected to NATS. */
+  /** The version of the answering master. */
   readonly version: string;
+  /** The replica id of the answering master. */
   readonly replicaId: number;
+  /** True if the answering master is connected to NATS. */
   readonly busConnected: boolean;
-  /**
-   * The Raft term, the lineage and the config change index of shard 0, which holds the masters' state. Each recovery
-   * increases the lineage.
-   */
+  /** The Raft term of shard 0, which holds the masters' state. */
   readonly term: number;
+  /** The lineage of shard 0. Each recovery increases it. */
   readonly lineage: number;
+  /** The config change index of shard 0. */
   readonly configChangeIndex: number;
-  /** Time of silence after which a host is replaced. */
+  /** How long a host may be silent before the masters replace its replicas. */
   readonly downAfterMs: number;
   /** Messages about hosts that prevent the next feature level, or are too old for the current level. */
   readonly featureLevelNotes: readonly string[];
@@ -322,26 +338,29 @@ export interface DetailedStatus extends MastersStatus {
   readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
   /** The spare masters, which can replace a lost master. `state` is "ready", "silent", "joining" or "voter". */
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
-  /** What the replacement of a master, for example by a spare master, is waiting for. */
+  /** Describes what the replacement of a master is waiting for, for example when a spare master takes over. */
   readonly replacement: string;
   /** The status of the backups. Masters before version 0.4 do not report it. */
   readonly backup?: BackupStatus | undefined;
-  /** Changes of certificate or token files that were refused, and ports that are open without certificates. */
+  /**
+   * Messages about refused changes to certificate or token files, and about ports that are open without certificates.
+   */
   readonly accessNotes?: readonly string[];
   /** When the certificates expire. Absent if the deployment uses none, or if the master is older than version 0.4. */
   readonly certificates?: CertificateStatus | undefined;
   /**
-   * Statistics about the objects of each keyspace. They cover only `shardsReported` of its `shards`. For example,
-   * hosts of version 0.2 report no such figures, and the overdue report of a silent host is not counted.
+   * Statistics about the objects of each keyspace. The statistics cover only the `shardsReported` shards that have
+   * reported, which may be fewer than `shards`. For example, hosts of version 0.2 report no such figures, and the
+   * overdue report of a silent host is not counted.
    */
   readonly keyspaces: readonly {
     readonly name: string;
     readonly shards: number;
     readonly shardsReported: number;
     readonly objects: number;
-    /** Alarms and messages whose last run has thrown. */
+    /** The number of alarms and messages whose last run has thrown. */
     readonly failing: number;
-    /** What fails, waits or is nearly full, one sentence each. */
+    /** One sentence for each thing that is failing, waiting or nearly full. */
     readonly problems: readonly string[];
   }[];
   readonly masters: readonly (MastersStatus["masters"][number] & {
@@ -393,32 +412,37 @@ export interface ShardHold {
 
 /** Options of `scrub`. */
 export interface ScrubOptions extends AuditOptions, WaitOptions<Pick<ScrubResult, "checked" | "total">> {
-  /** Default: all shards. */
+  /** The shards to check. Default: all shards. */
   readonly shards?: readonly ShardRef[];
 }
 
-/**
- * The result of a scrub: how many shards were to be checked, were checked and had equal replicas. `findings` lists the
- * shards whose replicas are not known to be equal.
- */
+/** The result of a scrub. */
 export interface ScrubResult {
+  /** The number of shards that were to be checked. */
   readonly total: number;
+  /** The number of shards that were checked. */
   readonly checked: number;
+  /** The number of shards whose replicas were equal. */
   readonly equal: number;
   /** False if the comparison was interrupted. */
   readonly whole: boolean;
+  /** The shards whose replicas are not known to be equal. */
   readonly findings: readonly (ShardReason & {
     /** "unchecked", "diverged" (a minority differs), "poisoned" (there is no majority) or "damaged" (a wrong checksum). */
     readonly verdict: string;
-    /** Log index of the comparison, and the replicas that differ from the majority. */
+    /** The log index at which the replicas were compared. */
     readonly index: number;
+    /** The replicas that differ from the majority. */
     readonly replicaIds: readonly number[];
   })[];
 }
 
 /** Options of `recoverShards`. */
 export interface RecoverShardsOptions extends OrderOptions {
-  /** Default: all shards that have lost their quorum. The default `survivor` is the replica with the longest log. */
+  /**
+   * The shards to recover. Default: all shards that have lost their quorum. `survivor` is the id of the replica from
+   * which a shard is recovered, by default the replica with the longest log.
+   */
   readonly shards?: readonly { readonly shard: ShardRef; readonly survivor?: number }[];
   /**
    * Hosts, by id or name, whose replicas the recovery treats as lost even though they are known to be running. Without
@@ -436,10 +460,12 @@ export interface RescuePlan<Shard> {
   /** Silent hosts that count as lost afterwards. */
   readonly lostHosts: readonly string[];
   readonly notNow: readonly ShardReason[];
-  /** Each shard continues on `hostId`. `operationId` is 0 in a dry run. */
+  /** The shards that the plan brings back. */
   readonly shards: readonly (Shard & {
     readonly shardId: ShardId;
+    /** The host on which the shard continues. */
     readonly hostId: string;
+    /** The id to pass to `waitForOperation`. It is 0 in a dry run. */
     readonly operationId: number;
   })[];
 }
@@ -450,11 +476,9 @@ export interface RecoveryPlan
     readonly name: string;
     /** The surviving replica from which the shard is recovered. */
     readonly replicaId: number;
-    /**
-     * `mayLose` is true if acknowledged writes may be lost. `knownLost` is the number of entries that are certainly
-     * lost.
-     */
+    /** True if acknowledged writes may be lost. */
     readonly mayLose: boolean;
+    /** The number of entries that are certainly lost. */
     readonly knownLost: number;
     readonly survivors: readonly {
       readonly replicaId: number;
@@ -495,7 +519,7 @@ export interface Backup {
   readonly failed: number;
   /** Older backups that were removed. */
   readonly pruned: readonly string[];
-  /** What a restore of this backup may get wrong. */
+  /** Warnings about what may be incorrect after a restore of this backup. */
   readonly warnings: readonly string[];
 }
 
@@ -506,7 +530,10 @@ export interface MasterChange {
   readonly plan: readonly string[];
 }
 
-/** Options of `confirmRecovery`. Both numbers come from a dry run; nothing is changed unless they still match. */
+/**
+ * Options of `confirmRecovery`. Take `deploymentId` and `lineage` from a dry run. The call changes nothing unless both
+ * still match the masters' state.
+ */
 export interface ConfirmRecoveryOptions extends OrderOptions {
   readonly deploymentId?: number;
   readonly lineage?: number;
