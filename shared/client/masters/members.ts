@@ -1,4 +1,4 @@
-/** The members and placement rules in requests for new shards and for their defaults. */
+/** Encodes the member counts and placement rules in requests that create shards or set the defaults for new shards. */
 
 /** The fields of a request that give the desired members and the placement of a shard. */
 export const MEMBER_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;

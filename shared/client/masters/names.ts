@@ -31,9 +31,9 @@ export async function shardIdOf(ask: MastersCaller, word: string): Promise<numbe
 }
 
 /**
- * Resolves hosts by id, by their label `name`, by Raft address, or by a prefix of an id if it is unique. Also accepts
- * the forms in which tables print hosts: `3@1b9d6bcd` and `1b9d6bcd…`. Throws DL_ERR_INVALID_ARGUMENT or
- * DL_ERR_HOST_NOT_FOUND.
+ * Returns the id of each host in `words`. A word is a host's id, its `name` label, its Raft address, or a unique prefix
+ * of its id. The forms in which tables print hosts, `3@1b9d6bcd` and `1b9d6bcd…`, are also accepted. Throws
+ * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
  */
 export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): Promise<string[]> {
   const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
@@ -55,7 +55,10 @@ export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): P
   });
 }
 
-/** Who makes a change, such as "ann@ops1", for the masters' history. The masters do not verify it. */
+/**
+ * Returns the name that the masters' history records as the author of a change, such as "ann@ops1". The masters do not
+ * verify this name.
+ */
 export function callerName(): string {
   return `${userName()}@${hostname()}`;
 }

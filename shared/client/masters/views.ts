@@ -1,6 +1,6 @@
 /**
- * The replies of the masters, converted to plain objects in which missing protobuf fields have default values, unless a
- * field is declared optional here. The CLI prints them with `--json`, and custom planner modules receive them.
+ * Converts the masters' replies to plain objects. A missing protobuf field gets its default value, unless the field is
+ * declared optional here. The CLI prints these objects with `--json`, and custom planner modules receive them.
  */
 import type { drumline } from "#gen/drumline.js";
 import { transferTimeLeftMs } from "../../text/size-text.js";
@@ -16,16 +16,18 @@ export interface ManagedReplica {
   /** Applied log index in the last report. */
   readonly applied: number;
   readonly running: boolean;
-  /** Why the replica does not run or, if it runs, why it does not keep up with its shard. Empty if all is well. */
+  /** Why the replica is not running, or why it is not keeping up with its shard. Empty if the replica is healthy. */
   readonly fault: string;
-  /** Version of its host; "" if the answering master does not know it. */
+  /** Version of the replica's host; "" if the answering master does not know the version. */
   readonly version: string;
   /**
-   * The snapshot that the leader is sending to this replica: the bytes sent, the total size, and the estimated
-   * remaining time. 0 if the leader sends none, or if the value is unknown.
+   * Bytes sent so far of the snapshot that the leader is sending to this replica; 0 if unknown or if no snapshot is
+   * being sent.
    */
   readonly copiedBytes: number;
+  /** Total size of the snapshot being sent; 0 if unknown or if no snapshot is being sent. */
   readonly copyBytes: number;
+  /** Estimated remaining time of the snapshot transfer; 0 if unknown or if no snapshot is being sent. */
   readonly copyLeftMs: number;
 }
 
@@ -55,15 +57,17 @@ export interface ManagedShard {
   /** Increases with each change of the desired state; see ChangeShardOptions. */
   readonly revision: number;
   /**
-   * The shard's load, measured on its leader's host, as means over some seconds. Reads are summed over all replicas. 0
-   * if the shard is idle or its host does not measure it.
+   * Writes per second, measured on the leader's host and averaged over a few seconds. 0 if the shard is idle or the
+   * host does not measure load.
    */
   readonly writesPerSecond: number;
+  /** Reads per second, summed over all replicas and averaged over a few seconds. 0 if idle or not measured. */
   readonly readsPerSecond: number;
+  /** Bytes per second, measured in the same way as `writesPerSecond`. */
   readonly bytesPerSecond: number;
   /**
-   * Size of the newest snapshot, or of the directory of an on-disk state machine; 0 if unknown. For objects in memory
-   * it is an estimate of their current size.
+   * Size of the newest snapshot, or of an on-disk state machine's directory; 0 if unknown. If the shard keeps objects
+   * in memory, the value is an estimate of their current size.
    */
   readonly sizeBytes: number;
   readonly replicas: readonly ManagedReplica[];
@@ -91,8 +95,8 @@ export interface ManagedKeyspace {
   readonly witnesses: number;
   readonly placement: readonly string[];
   /**
-   * Set for a keyspace that is a copy from a backup and has not been promoted: "restoring" until its restore is
-   * complete, then "restored".
+   * Set for a keyspace that is restored from a backup and has not been promoted. The value is "restoring" until the
+   * restore is complete, and then "restored".
    */
   readonly copy?: string;
   /**
@@ -102,9 +106,9 @@ export interface ManagedKeyspace {
   readonly wantedShards?: number | "auto";
   /** Shards that were split. Absent if there are none. */
   readonly retiredShards?: readonly number[];
-  /** The operation of the split in progress, if there is one. */
+  /** Id of the operation that is splitting a shard. Absent if no split is in progress. */
   readonly splitOperationId?: number;
-  /** Splits that were aborted since the last one that succeeded. Absent if there are none. */
+  /** Number of splits that were aborted since the last successful split. Absent if there are none. */
   readonly failedSplits?: number;
   /** Describes the split in progress, or why the next split waits. Absent if the keyspace needs no split. */
   readonly growth?: string;
@@ -139,7 +143,7 @@ export interface ManagedHost {
   readonly region: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly apps: readonly string[];
-  /** Milliseconds since its last message. */
+  /** Milliseconds since the host's last message. */
   readonly silentMs: number;
   readonly replicas: number;
   readonly leaders: number;
@@ -158,14 +162,15 @@ export interface ManagedHost {
   readonly maintenanceUntilMs: number;
   /** Number of members that are on the host or will be placed there. */
   readonly members: number;
-  /** During a drain: number of members at its start, and estimated time until its end (0 if unknown). */
+  /** During a drain, the number of members that the host had when the drain began. */
   readonly drainedFrom: number;
+  /** During a drain, the estimated time until the drain ends; 0 if unknown. */
   readonly drainRemainingMs: number;
   /** True if an operator has declared the host lost. */
   readonly acknowledged: boolean;
   readonly version: string;
   readonly featureLevel: number;
-  /** Wall clock of the masters when the host was started, in milliseconds since 1970; 0 if unknown. */
+  /** When the host was started, in milliseconds since 1970 on the masters' wall clock; 0 if unknown. */
   readonly startedAtMs: number;
 }
 
@@ -191,7 +196,7 @@ export interface MasterOperation {
 /** An entry in the masters' history. */
 export interface MasterEvent {
   readonly sequence: number;
-  /** ISO 8601, by the clock of the master that recorded it. */
+  /** Time of the event in ISO 8601 format, by the clock of the master that recorded the event. */
   readonly at: string;
   readonly severity: string;
   readonly kind: string;
@@ -348,8 +353,8 @@ export interface PlannerInput {
 }
 
 /**
- * The function `plan` that a custom planner module exports, which returns the desired placement of shards. The leading
- * master calls it every few seconds, in a separate process, and moves towards its latest result as far as that is safe.
- * A shard that the result omits stays where it is.
+ * The function `plan` that a custom planner module exports. It returns the desired placement of shards. The leading
+ * master calls `plan` every few seconds, in a separate process, and moves the shards towards the latest result as far
+ * as is safe. A shard that the result omits stays where it is.
  */
 export type Planner = (input: PlannerInput) => readonly ShardPlacement[] | Promise<readonly ShardPlacement[]>;

@@ -20,7 +20,7 @@ import type { CallId } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { type Settler, settleWith } from "../hosts/open-calls.js";
 
-/** How long after the caller has stopped waiting a late attempt is still accepted. */
+/** How long a shard still accepts a late attempt after the caller has stopped waiting. */
 const MARGIN_MS = 30_000;
 const LATEST_MAX_MS = 270_000;
 /**
@@ -37,20 +37,20 @@ const FRESH_MS = 10_000;
 const PASSED_MS = 1;
 
 /**
- * A function that makes all attempts of a command under one call id. The `outcome` of its error must take all these
- * attempts into account. It either returns a promise, or passes the result to `settler`.
+ * A function that makes all attempts of a command under one call id. The function either returns a promise, or passes
+ * the result to `settler`. If it fails, the error's `outcome` must take all the attempts into account.
  */
 export type CommandSender<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
-/** The time that a shard has reported, and when the report arrived, on the monotonic clock. */
+/** The time that a shard has reported (`timeMs`), and when the report arrived (`heardMs`, on the monotonic clock). */
 interface ReportedTime {
   readonly timeMs: number;
   readonly heardMs: number;
 }
 
 /**
- * A node in the doubly linked list of the ids whose commands are in flight. Unlike a Set, a linked list creates no
- * garbage while its members come and go.
+ * A node in the doubly linked list of open ids: the ids whose commands are in flight. Unlike a Set, a linked list
+ * creates no garbage when ids are added and removed.
  */
 interface OpenId {
   readonly id: CallId;
@@ -115,7 +115,10 @@ class Command<T> implements Settler<T> {
   }
 }
 
-/** Creates the call ids of one client's commands, and tracks which ids are finished and what time each shard has. */
+/**
+ * Creates the call ids of one client's commands. Also tracks which ids are finished, and the time on each shard's
+ * clock.
+ */
 export class CallIdAllocator {
   readonly #client: string;
   readonly #time: () => number;
@@ -157,8 +160,8 @@ export class CallIdAllocator {
     send: (id: CallId, timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     const endMs = this.now() + timeoutMs;
-    // Another process may repeat the command at the very end of the `objectCallLatestMs` period, and its attempts then
-    // last for up to the timeout. Add the timeout, so that they still find the stored answer.
+    // Another process may repeat the command at the very end of the `objectCallLatestMs` period, and then keep retrying
+    // until its timeout. Add the timeout, so that those retries still find the stored answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
       const isFresh = this.now() - (this.#reported.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
@@ -180,9 +183,9 @@ export class CallIdAllocator {
   }
 
   /**
-   * Creates the next call id. Each id tells the shard, in `confirmed`, up to which number the client has finished its
-   * calls. That number stays below this id until the id is passed to `close`, so the shard keeps its stored answer.
-   * Only `Command` calls this method.
+   * Creates the next call id. The shard keeps the stored answer for this id until the id is passed to `close`: until
+   * then, the `confirmed` number of every new id stays below this id's number. `confirmed` tells the shard up to which
+   * number the client has finished its calls. Only `Command` calls this method.
    */
   open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;
@@ -197,8 +200,8 @@ export class CallIdAllocator {
   }
 
   /**
-   * Marks an id as finished. Later ids can then include it in their `confirmed` number, which lets the shard drop its
-   * stored answer. Only `Command` calls this method, once for each id.
+   * Marks an id as finished. The `confirmed` number of later ids can then cover the finished id, which lets the shard
+   * drop that id's stored answer. Only `Command` calls this method, once for each id.
    */
   close(open: OpenId): void {
     const { older, newer } = open;
@@ -225,8 +228,8 @@ export class CallIdAllocator {
   }
 
   /**
-   * Records the shard's time if `error` reports it. Returns true if the time was reported and the command has certainly
-   * not run under this id, so that it can be sent again with a corrected id.
+   * Records the shard's time if `error` reports it. Returns true if the command can be sent again with a corrected id.
+   * That is the case when the shard has reported its time and the command has certainly not run under `id`.
    */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
     const timeMs = shardTimeOfRefusal(error, id);

@@ -1,6 +1,6 @@
 /**
- * `connect`: calls replicated objects from any Node program. The addresses of some hosts are enough: these hosts know
- * which shards have the objects, and which hosts have the shards.
+ * Implements `connect`, which lets any Node program call replicated objects. The program needs the addresses of only
+ * some hosts, because those hosts know which shards have the objects, and which hosts run the shards.
  */
 
 import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
@@ -57,7 +57,7 @@ const PAGE_KEYS = 1_000;
 
 /** Keyspace, timeout and credentials of a connection made by `connect`. */
 export interface ConnectOptions extends ClientAccess {
-  /** Name of the keyspace that has the objects. Default: the only one of the deployment. */
+  /** Name of the keyspace that has the objects. Default: the deployment's only keyspace. */
   readonly keyspace?: string;
   /** Timeout of `connect` and of each call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
@@ -66,8 +66,8 @@ export interface ConnectOptions extends ClientAccess {
 const CONNECT_OPTIONS: OptionNames<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
 /**
- * Implements the public `connect`, which is documented in nodehost/objects-on-demand.ts and loads this file at its
- * first call.
+ * Implements the public `connect`. The public function is documented in nodehost/objects-on-demand.ts, and loads this
+ * file when it is first called.
  */
 export async function connect(
   hosts: string | readonly string[],
@@ -142,8 +142,9 @@ export class KeyspaceClient extends Administration implements FeedClient {
   readonly #check = new OptionCheck("ObjectClient");
   readonly #warnings = new CallWarnings();
   /**
-   * The caller name by which the hosts know this client. A client without TLS has no name, so its `caller` is undefined
-   * from the start. For other clients this field is undefined until a host has been asked (`askCaller`).
+   * Holds the caller name by which the hosts know this client. A client without TLS has no name, so the field is `{
+   * caller: undefined }` from the start. For other clients, the field itself is undefined until `askCaller` has asked a
+   * host.
    */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
@@ -342,8 +343,9 @@ export class KeyspaceClient extends Administration implements FeedClient {
   async status(): Promise<ObjectShardStatus[]> {
     return await askEachShard(this.#successors, await this.#shardIds(), async (shardId) => {
       const status = await this.#operate(shardId, "status", undefined);
-      // Filter out removed replicas. The shard's status still lists the object type versions that a removed replica has
-      // reported. (It drops such a replica's versions only if they stop the leader from running commands.)
+      // Filter out removed replicas, because the shard's status still lists the object type versions that they
+      // reported. The shard drops a removed replica's versions only if those versions stop the leader from running
+      // commands.
       const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
       return {
         ...status,

@@ -1,7 +1,7 @@
 /**
- * Implements `exists`. Without the option `caller`, it lists keys starting just before the wanted key, so it needs
- * exactly the same permissions as `keys`. With `caller`, it sends a dedicated request, for which the host calls
- * `authorize` for that user and that single object.
+ * Implements `exists`. Without the option `caller`, the client lists keys starting just before the wanted key, so
+ * `exists` needs exactly the same permissions as `keys`. With `caller`, the client sends a dedicated request, and the
+ * host calls `authorize` for that user and that single object.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -36,8 +36,8 @@ export async function existsAsCaller(
     const { value } = await route.call({ ...operationCall(shardId, "exists", object), caller: route.caller }, signal);
     return decodeValue(value) === true;
   } catch (error) {
-    // The key and the caller are already checked, and the error for an unknown object type has a `reason`. So a
-    // DL_ERR_INVALID_ARGUMENT without a `reason` means that the host lacks the `exists` operation.
+    // A DL_ERR_INVALID_ARGUMENT without a `reason` means that the host lacks the `exists` operation. Other causes are
+    // ruled out: the key and the caller are already checked, and the error for an unknown object type has a `reason`.
     if (!isOpError(error) || error.code !== "DL_ERR_INVALID_ARGUMENT" || error.reason !== undefined) throw error;
     throw new OpError("DL_ERR_VERSION", "caller of exists needs hosts of version 0.5 or later", { cause: error });
   }
@@ -61,7 +61,10 @@ export async function existsByListing(key: string, list: List): Promise<boolean>
   }
 }
 
-/** A well-formed string that sorts just before the key, in the order of UTF-16 code units; "" for the beginning. */
+/**
+ * Returns a well-formed string that sorts just before `key` in UTF-16 code unit order. The result "" means that the
+ * listing starts at the first key.
+ */
 function before(key: string): string {
   const characters = [...key];
   const last = characters.pop()?.codePointAt(0) ?? 0;

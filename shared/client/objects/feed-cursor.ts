@@ -18,15 +18,15 @@ const VERSION = 1;
 
 /**
  * The reader's position in each shard's change log. The map is keyed by the shard's first slot (the start of its range
- * of key hashes), and not by its id. So after a split, the child shards find the position of their parent.
+ * of key hashes) instead of the shard id, so that after a split the child shards find their parent's position.
  */
 export type FeedPositions = Map<number, Uint8Array>;
 
 type Types = readonly string[] | undefined;
 
 /**
- * Encodes the positions of a change feed's reader, and the object types that the reader follows, as a cursor: the
- * string that the reader stores.
+ * Encodes a cursor: the string that a reader of the change feed stores. The cursor contains the reader's positions and
+ * the object types that the reader follows.
  */
 export function encodeCursor(positions: FeedPositions, types: Types = []): string {
   const w = new ValueWriter().u8(VERSION).varint(types.length);
@@ -37,8 +37,9 @@ export function encodeCursor(positions: FeedPositions, types: Types = []): strin
 }
 
 /**
- * Returns the positions in a cursor. Throws DL_ERR_INVALID_ARGUMENT for an invalid cursor, or DL_ERR_CURSOR_EXPIRED if
- * `wanted` includes an object type that the cursor did not follow, and whose changes it has therefore skipped.
+ * Returns the positions in a cursor. Throws DL_ERR_INVALID_ARGUMENT for an invalid cursor. Throws DL_ERR_CURSOR_EXPIRED
+ * if `wanted` includes an object type that the cursor did not follow, because the cursor has skipped that type's
+ * changes.
  */
 export function decodeCursor(cursor: unknown, wanted: Types): FeedPositions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};

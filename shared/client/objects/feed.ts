@@ -46,11 +46,11 @@ const BATCH_BYTES = 1024 * 1024;
  */
 const BACKLOG_BYTES = 48 * 1024 * 1024;
 /**
- * The minimum interval at which a reader that has caught up polls the shards, so that one request fetches several
- * changes. It grows with the number of shards.
+ * The minimum interval between polls once the reader has caught up. The pause lets one request fetch several changes,
+ * and grows with the number of shards.
  */
 const PAUSE_MS = { least: 50, perShard: 2 };
-/** How often an idle feed checks whether the set of shards of its keyspace has changed. The check sends no request. */
+/** How often an idle feed checks whether the keyspace's set of shards has changed. The check sends no request. */
 const IDLE_CHECK_MS = 1_000;
 
 /** A shard from which the change feed reads, with its range of slots (the hash values of its keys). */
@@ -68,7 +68,7 @@ export interface FeedKeyspaceAccess {
   readonly closed: AbortSignal;
   /** Returns the shards of the keyspace, in the order of their slots. */
   shards(): Promise<readonly FeedShard[]>;
-  /** Milliseconds since 1970. */
+  /** Returns the time in milliseconds since 1970. */
   now(): number;
   /** Resolves early when the signal aborts. Absent in `TestObjects`, where the feed uses no timer. */
   sleep?(ms: number, signal: AbortSignal): Promise<void>;
@@ -100,13 +100,13 @@ export type RecordChange =
 /** A batch of the change feed whose changes have all the fields of exported records. */
 export interface RecordBatch extends ChangeBatch<RecordChange> {
   /**
-   * Set if the changes so far reproduce each shard exactly as it was at some moment between these two times.
-   * Point-in-time recovery can stop after such a batch if the archive has recorded its mark.
+   * Set if the changes so far reproduce each shard exactly as it was at some moment between `fromMs` and `toMs`.
+   * Point-in-time recovery can stop after such a batch if the archive has recorded the batch's mark.
    */
   readonly mark?: { readonly fromMs: number; readonly toMs: number };
 }
 
-/** What the feed knows of the last page of a shard. */
+/** Describes the page that the feed most recently read from a shard. */
 interface LastPage {
   /** The number of the batch that contained the page. */
   readonly batch: number;
@@ -179,8 +179,8 @@ export class Feed {
     const isFirst = this.#positions.size === 0;
     const changes: RecordChange[] = [];
     const batchOf = ({ shardId }: FeedShard): number => this.#lastPages.get(shardId)?.batch ?? 0;
-    // The shards that have contributed to this batch. They are compared by slot range and not by id, because a shard
-    // may be split after it has answered, and its children must not contribute to the same batch again.
+    // `answered` lists the shards that have contributed to this batch. They are compared by slot range, not by id: a
+    // shard may be split after it has answered, and its children must not contribute to the same batch again.
     const answered: FeedShard[] = [];
     const isOpen = (shard: FeedShard): boolean =>
       batchOf(shard) < batch &&
@@ -210,8 +210,8 @@ export class Feed {
 
   /**
    * Gives each child of a split its parent's position in the change log. Positions are keyed by a shard's first slot,
-   * which the lower child shares with the parent. So the position must be copied to the upper child before a page of
-   * the lower child overwrites it.
+   * and the child with the lower slots has the same first slot as the parent. Reading a page from that child overwrites
+   * the parent's position, so the position must first be copied to the other child.
    */
   #inheritPositions(): void {
     for (const { firstSlot } of this.#shards) {
@@ -222,8 +222,8 @@ export class Feed {
   }
 
   /**
-   * Appends the shard's next page to `changes`, and resolves to its size in bytes. If the shard was split, it resolves
-   * to 0 once the child shards are known.
+   * Appends the shard's next page to `changes`, and resolves to the page's size in bytes. If the shard was split,
+   * resolves to 0 once the child shards are known.
    */
   async #readPage(shard: FeedShard, changes: RecordChange[]): Promise<number> {
     const { shardId, firstSlot } = shard;
@@ -299,8 +299,8 @@ export class Feed {
 }
 
 /**
- * Checks the options of `changes`, and throws DL_ERR_INVALID_ARGUMENT. `after` may be null, as databases return it,
- * which means that there is no cursor.
+ * Checks the options of `changes`, and throws DL_ERR_INVALID_ARGUMENT if they are invalid. `after` may be null, because
+ * that is how databases return a missing value. Null means that there is no cursor.
  */
 export function checkChangesOptions(options: ChangesOptions): FeedOptions {
   // Reject unknown options. With a misspelled `after`, the feed would start from the beginning, and the reader would
@@ -321,9 +321,9 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
 }
 
 /**
- * The errors which mean that the keyspace's shards were replaced, with an explanation for the feed's reader. These
- * errors no longer occur once the client has found the new shards. When the reader then starts a new loop over the
- * feed, its cursor is checked against the new shards.
+ * Maps each error code which means that the keyspace's shards were replaced to an explanation for the feed's reader.
+ * These errors stop once the client has found the new shards. When the reader then starts a new loop over the feed, the
+ * reader's cursor is checked against the new shards.
  */
 const REPLACED: Partial<Record<ErrorCode, string>> = {
   DL_ERR_SHARD_NOT_FOUND: "a shard of the keyspace is gone, as during a restore",

@@ -1,6 +1,6 @@
 /**
- * Finds duplicate objects and rows in an import. It keeps hashes outside the heap, so an import of many millions needs
- * no memory for their names or contents.
+ * Finds duplicate objects and rows in an import. Only hashes are kept, outside the heap, so an import of many millions
+ * of records needs no memory for their names or contents.
  */
 import { mix32 } from "../../codec/mix.js";
 
@@ -55,7 +55,8 @@ export class Fingerprints {
   }
 
   /**
-   * Adds the name if it is new, and returns undefined. If it was added before, returns the checksums from that time.
+   * Adds a new name with its checksums, and returns undefined. If the name is already in the set, returns the checksums
+   * that were stored with it.
    */
   add(name: string, checksums: Checksums): Checksums | undefined {
     const words = wordsOf(name);
