@@ -18,9 +18,11 @@ export function reservedFreeBytes(sizeBytes: number): number {
 }
 
 /**
- * The state of the disk space that a host keeps in reserve. "whole": the reserve is untouched. "inUse": the disk is
- * full except for the reserve, so objects may only delete data, or fill the free pages of their files. "low": half of
- * the reserve is used, and objects may only delete data.
+ * The state of the disk space that a host keeps in reserve:
+ * - "whole": the reserve is untouched.
+ * - "inUse": the disk is full except for the reserve. Objects may only delete data, or fill the free pages of their
+ *   files.
+ * - "low": half of the reserve is used. Objects may only delete data.
  */
 export type ReserveState = "whole" | "inUse" | "low";
 

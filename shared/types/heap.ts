@@ -1,6 +1,6 @@
 /**
- * Thresholds for how full the heap of a host may get. Hosts and masters compare them with the same two figures: the
- * heap in use after a full garbage collection, and the part of it that the host's shards use.
+ * Thresholds for how full a host's heap may get. Hosts and masters both compare two figures with these thresholds: the
+ * heap in use after a full garbage collection, and the part of that heap that the host's shards use.
  */
 
 /** Thresholds of heap use, as fractions of the heap limit. */
@@ -28,7 +28,8 @@ export const HEAP_SHARES = {
 } as const;
 
 /**
- * The usable bytes in a page of V8's old generation, and the size of the largest object that shares a page with others.
+ * Sizes in V8's old generation. `bytes` is the usable size of a page. `objectBytes` is the size of the largest object
+ * that shares a page with other objects.
  */
 const PAGE = { bytes: 257_500, objectBytes: 128 * 1024 };
 /** Objects up to this size waste less than 2 % of a V8 page, which is ignored. */

@@ -22,7 +22,7 @@ export type DataSetId = string;
 /** Address of a shard's member: a HostId (with masters) or `host:port` (without). */
 export type Target = string;
 
-/** Identifies one start of a host. Its counter is durable before the host sends its first message. */
+/** Identifies one start of a host. The host stores `counter` durably before it sends its first message. */
 export interface Incarnation {
   readonly counter: number;
   /** 8 random bytes as 16 hexadecimal digits. They distinguish two copies of the same directory. */

@@ -1,8 +1,8 @@
 /**
  * Membership of a shard, and the config changes that modify it.
  *
- * `configChangeIndex` (CCI) is the log index of the last applied change. A change can require its current value, as a
- * compare-and-set token.
+ * `configChangeIndex` (CCI) is the log index of the last applied change. It serves as a compare-and-set token: a change
+ * can require that the CCI still has a given value.
  */
 import type { Index, ReplicaId, Target } from "./ids.js";
 
@@ -32,10 +32,11 @@ export interface Membership {
 }
 
 /**
- * The kinds of membership change. `addVoter` promotes an existing non-voting member and keeps its target (address).
- * `addNonVoting` with `bootstrap` adds a future voter: the leader promotes it when it has caught up. `shrink` makes
- * `replicaId` the only member and raises the lineage. A `shrink` is never proposed, but written offline after a loss of
- * quorum (nodehost/tools/shrink.ts).
+ * The kinds of membership change. Three cases are special:
+ * - `addVoter` for an existing non-voting member promotes that member, and keeps its target (address).
+ * - `addNonVoting` with `bootstrap` adds a future voter, which the leader promotes when it has caught up.
+ * - `shrink` makes `replicaId` the only member and raises the lineage. A `shrink` is never proposed. It is written
+ *   offline after a loss of quorum (nodehost/tools/shrink.ts).
  */
 export type ConfigChangeKind = "addVoter" | "addNonVoting" | "addWitness" | "remove" | "shrink";
 
@@ -45,7 +46,10 @@ export interface ConfigChange {
   readonly replicaId: ReplicaId;
   /** The member's address. It is empty for `remove`. For `shrink`, an empty target keeps the current address. */
   readonly target: Target;
-  /** If not 0, the change is refused unless this equals the current config change index when it is applied. */
+  /**
+   * The config change index that the shard must have when this change is applied. If the shard has another index, the
+   * change is refused. 0 turns the check off.
+   */
   readonly expectedConfigChangeIndex: Index;
   /**
    * True in three cases:

@@ -1,8 +1,8 @@
 /**
  * What hosts tell the masters about objects. The encoding is in proto/object-reports.proto.
  *
- * Invariant: a report contains no state, no arguments and no error text, and contains keys only if the operator of the
- * host allows it. The reason is that the dashboard shows the whole report without a login.
+ * Invariant: a report contains no state, no arguments and no error text, because the dashboard shows the whole report
+ * without a login. For the same reason, a report contains object keys only if the host's operator allows them.
  */
 import type { ShardId } from "./ids.js";
 
@@ -13,14 +13,14 @@ import type { ShardId } from "./ids.js";
 export const DURATION_BOUNDS_MS: readonly number[] = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 1_000, 5_000];
 
 /**
- * How the run of a method ends. In this order: it returns, it throws a `Refusal`, it throws anything else, or it is
- * rejected because of its caller or its arguments.
+ * The ways in which a method's run can end. In the order of this list: the method returns, it throws a `Refusal`, it
+ * throws anything else, or the call is rejected because of its caller or its arguments.
  */
 export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as const;
 
 /**
- * Maximum number of rows of statistics of each kind, such as one row per method, in a host's reports and metrics.
- * Further rows are summed up in one additional row per keyspace, named `OTHER_ROW_NAME`.
+ * A host's reports and metrics have at most this many rows for each kind of statistics, such as the per-method
+ * statistics. Further rows are summed up in one additional row per keyspace, named `OTHER_ROW_NAME`.
  */
 export const OBJECT_ROWS_MAX = 500;
 /** The name of the row that sums up a keyspace's rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
@@ -94,8 +94,9 @@ export interface KeyspaceReport {
    * a `failed` handler, or if an import replaces its object. Absent if there are none.
    */
   readonly givenUp?: readonly (MethodName & { readonly count: number })[];
-  /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
+  /** How long the most overdue alarm or message has been overdue. 0 if none is overdue. */
   readonly waitingMs: number;
+  /** The shard of the most overdue alarm or message. 0 if none is overdue. */
   readonly waitingShardId: ShardId;
   /** The shard whose clock is furthest ahead of the hosts' clocks. Absent if no shard is notably ahead. */
   readonly ahead?: { readonly shardId: ShardId; readonly ms: number };
@@ -119,10 +120,9 @@ export interface KeyspaceReport {
 /** The objects of a keyspace as the masters see them, from the last reports of the hosts. */
 export interface KeyspaceSummary {
   readonly name: string;
-  /**
-   * The number of the keyspace's shards, and how many of them the figures cover. Hosts of version 0.2 report nothing.
-   */
+  /** The number of shards in the keyspace. */
   readonly shards: number;
+  /** The number of shards that these statistics cover. Hosts of version 0.2 report no statistics. */
   readonly shardsReported: number;
   readonly objects: number;
   /** Alarms and messages whose last run has thrown. */

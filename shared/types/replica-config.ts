@@ -30,15 +30,17 @@ export interface ReplicaConfig {
    */
   readonly checkQuorum?: boolean;
   /**
-   * An idle shard quiesces: it needs no heartbeats and no timers until the next request, or until one of its hosts may
-   * have failed. This works only while it is set on all members, so use the same value for all. Default true.
+   * Lets an idle shard quiesce. A quiesced shard needs no heartbeats and no timers until the next request, or until one
+   * of its hosts may have failed. A shard quiesces only while all members have this setting on, so use the same value
+   * for all. Default true.
    */
   readonly quiesce?: boolean;
   /**
-   * Ticks without a request after which a shard quiesces. The default is short enough that the shard quiesces before a
-   * write needs a heartbeat: a third of `electionTicks`, minus `heartbeatTicks`. With `leaseRead`, the first read after
-   * quiescing needs a round trip to the followers, so the default is half of `electionTicks`; use a higher value if
-   * reads are rare.
+   * Ticks without a request after which a shard quiesces. The default is a third of `electionTicks`, minus
+   * `heartbeatTicks`. That is short enough for the shard to quiesce before a write needs a heartbeat.
+   *
+   * With `leaseRead`, the default is half of `electionTicks`, because the first read after quiescing needs a round trip
+   * to the followers. Use a higher value if reads are rare.
    */
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
@@ -51,13 +53,13 @@ export interface ReplicaConfig {
    */
   readonly snapshotCompression?: Compression;
   /**
-   * Snapshots do not shorten the log; only `requestCompaction` does. The host's own limit for its log
+   * If true, snapshots do not shorten the log; only `requestCompaction` does. The host's own limit for its log
    * (LIMITS.logSegmentsMax) still applies. Default false.
    */
   readonly disableAutoCompaction?: boolean;
   /**
-   * Membership changes requested through this replica must name the config change index on which they are based; 0 is
-   * refused. Default false: 0 = not checked.
+   * If true, a membership change that is requested through this replica must name the config change index on which it
+   * is based, and the index 0 is refused. Default false: the index 0 is accepted, and skips the check.
    */
   readonly orderedConfigChange?: boolean;
   /**
@@ -76,10 +78,11 @@ export interface ReplicaConfig {
    */
   readonly isWitness?: boolean;
   /**
-   * Serves linearizable reads under a leader lease, without a round trip to the followers (nodehost/raft/lease.ts). It
-   * requires `checkQuorum`, the same `electionTicks` on all members, clocks whose drift stays within `clockDriftRatio`,
-   * and servers that are never suspended. Members without this setting do not count towards a lease. To turn it off, or
-   * to lower `electionTicks`, keep each replica stopped for an election timeout. Default false.
+   * Serves linearizable reads under a leader lease, without a round trip to the followers (nodehost/raft/lease.ts). A
+   * lease requires `checkQuorum`, the same `electionTicks` on all members, clocks whose drift stays within
+   * `clockDriftRatio`, and servers that are never suspended. Members without `leaseRead` do not count towards a lease.
+   * To turn `leaseRead` off, or to lower `electionTicks`, keep each replica stopped for an election timeout. Default
+   * false.
    */
   readonly leaseRead?: boolean;
   /** Maximum relative error of a member's clock rate: 0.01 = 1 %. At most 0.3. Default 0.01. */
@@ -111,9 +114,9 @@ export interface ReplicaConfig {
    */
   readonly managed?: boolean;
   /**
-   * At the first start of an initial member, skips asking the other members whether this replica has run before. Use it
-   * only for a replica that has certainly never run. A replica that has run on a disk that is now lost could vote twice
-   * in one term. Default false.
+   * At its first start, an initial member normally asks the other members whether it has run before. This setting skips
+   * that check. Use it only for a replica that has certainly never run: a replica that has run before and lost its disk
+   * could vote twice in one term. Default false.
    */
   readonly assumeNew?: boolean;
 }

@@ -11,9 +11,12 @@ import type { ClusterInfo, MemberProgress, PeerContact } from "./control.js";
 const CLOSE_ENTRIES = 500;
 
 /**
- * True if two statuses of a replica differ only in their log positions, every member follows closely, and the leader
- * has heard from every member within `heardMs`, which is one report interval. While a member lags or is silent, no two
- * statuses count as equivalent.
+ * True if all of these conditions hold for two statuses of a replica:
+ * - The statuses differ only in their log positions.
+ * - Every member follows closely (see `followsClosely`).
+ * - The leader has heard from every member within `heardMs`, which is one report interval.
+ *
+ * So while a member lags or is silent, no two statuses count as equivalent.
  */
 export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
   return (
@@ -76,7 +79,8 @@ export function isSameLoad({ load: was }: ClusterInfo, { load }: ClusterInfo): b
 
 /**
  * True if the replica has a leader, or if the end of its log is unchanged. The end of the log matters only while the
- * shard has no leader: the log ends then decide which replica could continue the shard alone.
+ * shard has no leader. In that case, the last entries of the replicas' logs determine which replica could continue the
+ * shard alone.
  */
 function isSameEnd(was: ClusterInfo, row: ClusterInfo): boolean {
   return row.leaderId !== 0 || (was.logEnd?.index === row.logEnd?.index && was.logEnd?.term === row.logEnd?.term);

@@ -25,8 +25,8 @@ function mix(hash: number, value: number): number {
 }
 
 /**
- * Returns a hash of the row, from 0 to 2^32 − 1. Of the free-text fields `fault` and `waiting`, only whether they are
- * empty is hashed, because the codec may truncate them.
+ * Returns a hash of the row, from 0 to 2^32 − 1. The codec may truncate the free-text fields `fault` and `waiting`, so
+ * the hash covers only whether they are empty.
  */
 function rowHash(row: ClusterInfo): number {
   const flags =

@@ -5,7 +5,8 @@
 import type { ShardId } from "./ids.js";
 
 /**
- * The series id of a proposal without a session. If it is retried after an unknown outcome, it may be applied twice.
+ * The series id of a proposal without a session. Such a proposal may be applied twice if it is retried after an unknown
+ * outcome.
  */
 export const SERIES_NONE = 0;
 /** The highest series id of an ordinary proposal. */

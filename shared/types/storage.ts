@@ -1,7 +1,8 @@
 /**
- * Where the replicas of a keyspace keep their objects. A host offers each app of objects a second time, under a name
- * with a suffix, for shards on disk. So masters place, back up and repair such shards like those of any other app, and
- * never choose a host whose version does not support storage on disk.
+ * Where the replicas of a keyspace keep their objects. A host offers each object app under two names: the plain name
+ * for shards in memory, and the name with the suffix ":disk" for shards on disk. The masters therefore place, back up
+ * and repair on-disk shards like the shards of any other app. They also never choose a host whose version does not
+ * support storage on disk.
  */
 import { OpError } from "../errors.js";
 

@@ -1,8 +1,8 @@
 /**
- * The unanswered calls of a browser client to one object. The web server runs them one after the other, so the hosts
- * see only one call at a time, and cannot tell that the rest will be late. This class estimates their wait from the
- * intervals between the replies. It measures each method separately, so cheap calls that wait behind expensive calls
- * are not rejected.
+ * The unanswered calls of a browser client to one object. The web server runs these calls one after the other, so the
+ * hosts see only one call at a time, and cannot tell that the other calls will be late. `Backlog` therefore estimates
+ * how long a call will wait, from the intervals between the replies. Each method is measured separately, so cheap calls
+ * that wait behind expensive calls are not rejected.
  *
  * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
  * the backlog counts as overloaded for half a timeout, and accepts only calls whose expected wait is short.
@@ -37,8 +37,8 @@ export class Backlog<Call extends TimedCall> {
   /** The calls that the web server counts as open: they were sent on this connection, and have no reply yet. */
   readonly sent = new Set<Call>();
   /**
-   * For each method: the time between each of its latest replies and the reply before it, and the median of these
-   * intervals. The median is the estimated time per call. The estimate is 0 until enough intervals are measured.
+   * The timing of each method. `intervals` holds, for each of the method's latest replies, the time since the previous
+   * reply. `ms` is the estimated time per call: the median of `intervals`, or 0 until enough intervals are measured.
    */
   readonly #paces = new Map<string, { readonly intervals: readonly number[]; readonly ms: number }>();
   #repliedMs: number | undefined;
@@ -74,9 +74,9 @@ export class Backlog<Call extends TimedCall> {
   }
 
   /**
-   * True if a new call would wait too long and must be rejected. As a side effect, the rejection is recorded. That
-   * normally begins or extends the overload period. A call that the period covers may wait only for
-   * `OVERLOAD_WAIT_SHARE` of its timeout.
+   * True if a new call would wait too long and must be rejected. A call that the overload period covers may wait only
+   * for `OVERLOAD_WAIT_SHARE` of its timeout. As a side effect, this method records the rejection, which normally
+   * begins or extends the overload period.
    */
   rejectsNew(timeoutMs: number, nowMs: number): boolean {
     const isTooLong = this.#overload.covers(timeoutMs, nowMs)

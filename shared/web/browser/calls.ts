@@ -2,9 +2,11 @@
  * The open calls of a browser client. After a lost connection they are sent again, in order and under the same ids, and
  * the hosts apply each id once.
  *
- * Invariants: a call keeps its deadline `latestMs` unless its only attempt was certainly rejected. The hosts drop the
- * stored answer at that deadline, so a retry with a later deadline could run the command again. `confirmed` is the id
- * up to which the hosts may drop stored answers, and never includes a call that may be sent again.
+ * Invariants:
+ * - A call keeps its deadline `latestMs`, unless its only attempt was certainly rejected. The hosts drop the stored
+ *   answer at that deadline, so a retry with a later deadline could run the command again.
+ * - A request's `confirmed` is always below the id of every call that may be sent again, because the hosts may drop the
+ *   stored answers up to that id.
  */
 import { detailOf, type ErrorCode, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
@@ -22,8 +24,9 @@ import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
 import { encode } from "./values.js";
 
 /**
- * The maximum number of times that a call is sent again with a corrected deadline, after a shard has rejected the
- * deadline and reported its time. More than one correction is needed only if a clock jumps again during the call.
+ * If a shard rejects a call's deadline, the shard reports its own time, and the call is sent again with a corrected
+ * deadline. This is the maximum number of such corrections per call. More than one correction is needed only if a clock
+ * jumps again during the call.
  */
 const CORRECTIONS_MAX = 3;
 /**
@@ -60,15 +63,16 @@ export class Calls {
   /** The backlog of each object. A backlog exists while it has calls in `#open` or `#sent`. */
   readonly #backlogs = new Map<string, Backlog<Call>>();
   /**
-   * The period after an overload in which further calls are rejected early. It applies to the whole client, and begins
-   * when a call times out before it was sent. So it also detects an overload that is spread over many objects.
+   * The period after an overload in which further calls are rejected early. The period begins when a call times out
+   * before it was sent. Unlike a backlog's period, this period applies to the whole client, so it also handles an
+   * overload that is spread over many objects.
    */
   readonly #overload = new OverloadPeriod(0.5);
   #answers = 0;
   /**
    * How many small calls may still overtake the waiting large calls. For the rate limit, a large call counts as several
-   * messages. After each large call, as many small calls may overtake as it has cost in extra messages. For example, a
-   * call that counts as four messages lets three small calls pass before the next large one.
+   * messages. After a large call is sent, each of its extra messages lets one small call overtake. For example, a call
+   * that counts as four messages lets three small calls pass before the next large call.
    */
   #passes = 0;
 
@@ -93,8 +97,8 @@ export class Calls {
       const answersBefore = this.#answers;
       const timer = setTimeout(() => {
         const { reason, welcome } = this.#link;
-        // A call that timed out before it was sent, or resent with a corrected deadline, indicates overload only if
-        // enough other calls were answered meanwhile. During an outage calls time out too, but the queue stalls.
+        // A call may time out while it waits to be sent (or to be resent with a corrected deadline). That indicates
+        // overload only if enough other calls were answered meanwhile. In an outage, the queue stalls instead.
         if (call.attempts === 0 && this.#answers - answersBefore > (welcome?.openCalls ?? 0) / 2)
           this.#overload.noteRejection(timeoutMs, performance.now());
         fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);

@@ -31,7 +31,10 @@ export interface BrowserOptions {
    * an attempt to connect, has ended.
    */
   readonly onState?: ((state: ConnectionState, reason: string) => void) | undefined;
-  /** In the state `refused`, watches and `follow` loops wait for `reconnect`. Default false: they fail. */
+  /**
+   * If true, watches and `follow` loops wait for `reconnect` while the state is `refused`. Default false: they fail in
+   * that state.
+   */
   readonly keepLoops?: boolean | undefined;
   /** The WebSocket class to use instead of the browser's, for example the class of the package `ws` in a test. */
   readonly WebSocket?: SocketClass | undefined;
@@ -92,8 +95,8 @@ export class BrowserClient {
   #caller: string | undefined;
   /**
    * The id of the last call that was made before `reconnect`. If the new connection belongs to another user, the calls
-   * up to this id fail, while later calls belong to the new login. The value is Infinity again once the new connection
-   * is open.
+   * up to this id fail. Later calls belong to the new login. The value is reset to Infinity when the new connection
+   * opens.
    */
   #lastIdOfLogin = Infinity;
   /** @internal */
@@ -148,7 +151,9 @@ export class BrowserClient {
     return this.#link.reason;
   }
 
-  /** The name that `authenticate` returned for the last connection. Undefined before the first one. */
+  /**
+   * The name that the server's `authenticate` returned for the last connection. Undefined until the client connects.
+   */
   get caller(): string | undefined {
     return this.#caller;
   }

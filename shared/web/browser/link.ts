@@ -102,20 +102,21 @@ export class Link {
   /** Why the last connection or attempt has ended. */
   reason = "";
   /**
-   * True if the client runs outside a browser and cannot connect, as in server-side rendering. It then does nothing.
+   * True if the client runs outside a browser and cannot connect, as in server-side rendering. An idle link does
+   * nothing.
    */
   readonly isIdle: boolean = true;
   /** The server's `Welcome` message on the current connection, or on the last connection. */
   welcome: Welcome | undefined;
   readonly #user: LinkDelegate;
   /**
-   * The buffers in which large replies are assembled while they arrive in parts. There is one for each of the server's
-   * send queues, keyed by the `lane` of `Part` (protocol.ts).
+   * The buffers in which large replies are assembled while they arrive in parts. Each of the server's send queues has
+   * its own buffer. The key is the `lane` of `Part` (protocol.ts), which identifies the queue.
    */
   readonly #wholes = new Map<number, Uint8Array>();
   /**
-   * Identifies the current attempt to connect if its URL comes from an asynchronous address function, so that the
-   * result for an earlier attempt is ignored.
+   * Identifies the current attempt to connect, if the address function is asynchronous. A URL that the function returns
+   * late, for an earlier attempt, is ignored.
    */
   #asking: object | undefined;
   #socket: Socket | undefined;
@@ -144,7 +145,7 @@ export class Link {
     else this.#listen("add");
   }
 
-  /** The time of the hosts. It does not depend on this machine's wall clock, which may be wrong. */
+  /** An estimate of the hosts' current time. It does not depend on this machine's wall clock, which may be wrong. */
   get timeMs(): number {
     return performance.now() + this.#timeOffsetMs;
   }
