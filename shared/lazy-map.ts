@@ -1,6 +1,6 @@
 /**
  * A Map that takes almost no memory while it is empty. A host has many thousands of replicas, most of them idle, and an
- * empty Map takes 200 bytes. Like a Map it iterates in insertion order, also during changes.
+ * empty Map takes 200 bytes. Like a Map, it iterates in insertion order, even if entries change during the iteration.
  */
 export class LazyMap<K, V> {
   #map: Map<K, V> | undefined;

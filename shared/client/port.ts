@@ -7,7 +7,7 @@ export { checkUint, createCallLimit, HostLink } from "./hosts/host-link.js";
 export { HostRanking } from "./hosts/host-ranking.js";
 export { LatestValueBuffer } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
-// `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the question goes through another host.
+// `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the request goes through another host.
 export {
   CONNECT_MS as ASK_MS,
   DEFAULT_TIMEOUT_MS,

@@ -1,4 +1,4 @@
-/** Parses the bandwidth of snapshots as operators type it. */
+/** Parses a snapshot bandwidth limit that an operator has entered. */
 
 /**
  * The lowest snapshot bandwidth that may be set, in bytes per second. All snapshot streams of a host share the

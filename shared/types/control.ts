@@ -9,7 +9,7 @@ import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId, Target,
 import type { Membership, Role } from "./membership.js";
 import type { KeyspaceReport } from "./object-reports.js";
 
-/** The status of one replica in a report of its host. The code calls it a row of the report. */
+/** The status of one replica in a report of its host. Other code calls this status a "row" of the report. */
 export interface ClusterInfo {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -36,11 +36,11 @@ export interface ClusterInfo {
   readonly progress: readonly MemberProgress[];
   /** Why the replica does not run (fenced, damaged, removed); empty if it runs. */
   readonly fault: string;
-  /** `index:hash` of the state. Empty if the state machine has no hash, and in reports to masters. */
+  /** The state's hash, as `index:hash`. Empty if the state machine has no hash. Always empty in reports to masters. */
   readonly stateHash: string;
   /**
-   * What the replica is waiting for. That can be permission to take part in its shard (after a start), votes or
-   * entries, or a leader. Empty if it is not waiting.
+   * What the replica is waiting for: votes, entries, a leader, or (after a start) permission to take part in its shard.
+   * Empty if the replica is not waiting.
    */
   readonly waiting: string;
   /**
@@ -48,7 +48,7 @@ export interface ClusterInfo {
    * host does not measure them.
    */
   readonly load?: ShardLoad | undefined;
-  /** Set while the replica runs and does not keep up with its shard, or is damaged. Hosts before 0.4 do not report it. */
+  /** Set while a running replica is damaged, or does not keep up with its shard. Hosts before 0.4 do not report it. */
   readonly trouble?: ApplyTrouble | undefined;
   /** The shard's phase in a split. Set for every running replica of an object shard, except by hosts before 0.4. */
   readonly split?: SplitReport | undefined;
@@ -73,21 +73,21 @@ export type SplitPhase = (typeof SPLIT_PHASES)[number];
 /** A shard's role in a split, according to the entries that a replica has applied. */
 export interface SplitReport {
   /**
-   * The id of the last split that created the shard, or for which the replica has applied a request; 0 if there was
-   * none.
+   * The id of the shard's latest split; 0 if there was none. A split counts if it created the shard, or if the replica
+   * has applied one of its requests.
    */
   readonly splitId: number;
   readonly phase: SplitPhase;
   /**
-   * The new shards. Set only in the phase "retired", so that masters that have lost their record of the split can
-   * recover it.
+   * The new shards. Set only in the phase "retired", so that the masters can rebuild their record of the split if they
+   * lose that record.
    */
   readonly children?: readonly ChildSlots[];
 }
 
 /**
- * One of the new shards of a split. It gets the original shard's slots (keys are hashed to slots) from `firstSlot` up
- * to the `firstSlot` of the next child.
+ * One of the new shards of a split. Keys are hashed to slots, and this shard gets the original shard's slots from
+ * `firstSlot` up to the `firstSlot` of the next child.
  */
 export interface ChildSlots {
   readonly shardId: ShardId;
@@ -104,11 +104,9 @@ export interface ApplyTrouble {
    * - damaged: data of its state machine fails its checksum. Its log is intact, so it continues to vote.
    */
   readonly kind: "stalled" | "slow" | "stuck" | "damaged";
-  /**
-   * The first and the last entry of the state machine update in which the trouble began. They differ if the update
-   * applies a batch of entries.
-   */
+  /** The first entry of the state machine update in which the trouble began. */
   readonly index: Index;
+  /** The last entry of the same update. It differs from `index` if the update applies a batch of entries. */
   readonly lastIndex: Index;
   /** True if the host can restart the replica with a new state machine, without waiting for the old state machine. */
   readonly canRestart: boolean;
@@ -140,7 +138,7 @@ export interface ShardLoad {
    * the queries of all replicas of the shard.
    */
   readonly readsPerSecond: number;
-  /** Size of the committed entries per second. */
+  /** Bytes of committed entries per second. */
   readonly bytesPerSecond: number;
   /**
    * Size of the newest snapshot, or of the log if there is no snapshot yet. For an on-disk state machine, it is the
@@ -222,8 +220,8 @@ export interface PeerContact {
 }
 
 /**
- * A host from which the reporting host receives no messages. Messages are expected, because that host has members of
- * shards that the reporting host leads.
+ * A peer host from which the reporting host receives no messages. Messages are expected, because the peer has members
+ * of shards that the reporting host leads.
  */
 export interface SilentPeer {
   readonly target: Target;
@@ -240,8 +238,9 @@ export interface NodeHostInfo {
   readonly incarnation: Incarnation;
   /** Number of this report, counted from 1 for each incarnation. */
   readonly sequence: number;
-  /** Unused: always 0 and "". Changes since the last report are sent as a HostDelta instead. */
+  /** Unused: always 0. Changes since the last report are sent as a HostDelta instead. */
   readonly stateVersion: number;
+  /** Unused: always "". */
   readonly digest: string;
   readonly raftAddress: string;
   readonly apiAddress: string;
@@ -261,14 +260,15 @@ export interface NodeHostInfo {
   /** True if the host is shutting down gracefully. */
   readonly stopping: boolean;
   /**
-   * The highest lineage and term of shard 0 that the host has accepted in a master's request (see RequestFence). Both
-   * are 0 if there was no request.
+   * The lineage in the highest (lineage, term) pair of shard 0 that the host has accepted in a master's request (see
+   * RequestFence); 0 if there was no request.
    */
   readonly highestMasterLineage: number;
+  /** The term in the same pair as `highestMasterLineage`; 0 if there was no request. */
   readonly highestMasterTerm: Term;
   /**
-   * Empty unless no replica in the host's data directory may run. In that case it has the error code and the reason:
-   * the directory is an outdated copy, or two processes use it.
+   * The error code and the reason why no replica in the host's data directory may run: the directory is an outdated
+   * copy, or two processes use it. Empty if the directory has no such fault.
    */
   readonly directoryFault: string;
   /**
@@ -294,7 +294,7 @@ export interface NodeHostInfo {
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
   readonly load: HostLoad;
-  /** The keyspaces that have a replica on the host. Absent if there are none, and for version 0.2. */
+  /** The keyspaces that have a replica on the host. Absent if there are none, or if the host runs version 0.2. */
   readonly keyspaces?: readonly KeyspaceReport[];
   /** When the host's certificate expires. Absent if it has no certificate, and before version 0.4. */
   readonly certificate?: CertificateExpiry;
@@ -314,12 +314,12 @@ export interface CertificateExpiry {
 /**
  * The changes since the host's last report, for masters that accept such partial reports (deltas). Deltas keep the
  * regular reports of a host with a thousand replicas small. The masters compare the checksums in `sums` with their own,
- * and request the rows whose changes were lost.
+ * and request the replica statuses whose changes were lost.
  */
 export interface HostDelta {
   /**
-   * Like a full report, but `clusterInfo` is partial. It has the replicas that have changed, plus all replicas of the
-   * groups of shards that `buckets` names.
+   * Like a full report, but `clusterInfo` is partial. It has the replicas that have changed, plus all replicas in the
+   * buckets (groups of shards) that `buckets` lists.
    */
   readonly info: NodeHostInfo;
   /** Replicas that were reported before and are gone. */
@@ -354,10 +354,11 @@ export interface HostLoad {
    */
   readonly diskSizeBytes: number;
   /**
-   * Free space and size of the data directory's disk. Set only if the log is on another disk, which the `disk…` fields
-   * then describe. Reported from version 0.6 on.
+   * Free space on the data directory's disk. Set only if the log is on another disk. In that case, the `disk…` fields
+   * describe the log's disk. Reported from version 0.6 on.
    */
   readonly dataFreeBytes?: number;
+  /** Size of the data directory's disk. Set together with `dataFreeBytes`. */
   readonly dataSizeBytes?: number;
   /** True if writes are refused because the log's disk is full. */
   readonly diskFull: boolean;
@@ -368,10 +369,11 @@ export interface HostLoad {
    */
   readonly writeMicros?: number;
   /**
-   * `heapLiveBytes` is the heap in use after the last full garbage collection, plus an estimate of how much the shards
-   * have grown since. `heapLimitBytes` is the heap limit. Both are absent before version 0.4.
+   * The heap in use after the last full garbage collection, plus an estimate of how much the shards have grown since.
+   * Absent before version 0.4.
    */
   readonly heapLiveBytes?: number;
+  /** The heap limit. Absent before version 0.4. */
   readonly heapLimitBytes?: number;
   /** Estimated heap use of the shards. Absent before version 0.5. */
   readonly heapDataBytes?: number;
@@ -401,16 +403,17 @@ export interface ReplicaSettings {
 }
 
 /**
- * The values that a host checks before it executes a master's request, to reject requests that are outdated or meant
- * for another host or incarnation. On a mismatch the host answers DL_ERR_FENCED.
+ * The values that a host checks before it executes a master's request. The check rejects requests that are outdated, or
+ * that are meant for another host or incarnation. On a mismatch the host answers DL_ERR_FENCED.
  */
 export interface RequestFence {
   readonly deploymentId: number;
   /**
-   * The lineage and term of shard 0. A host remembers the highest pair it has seen, and refuses requests with a lower
-   * pair.
+   * The lineage of shard 0. A host remembers the highest pair of `masterLineage` and `masterTerm` that it has seen, and
+   * refuses requests with a lower pair.
    */
   readonly masterLineage: number;
+  /** The term of shard 0. */
   readonly masterTerm: Term;
   readonly hostId: HostId;
   readonly incarnation: number;
@@ -553,15 +556,13 @@ export interface ReportRefusal {
 
 /** A master's answer to a report. */
 export interface ReportReply {
-  /**
-   * The term and lineage of shard 0 at the leading master (see RequestFence); 0 if the answering master is not the
-   * leader.
-   */
+  /** The term of shard 0 (see RequestFence); 0 if the answering master is not the leader. */
   readonly masterTerm: Term;
+  /** The lineage of shard 0 (see RequestFence); 0 if the answering master is not the leader. */
   readonly masterLineage: number;
   /** The pending requests for this host. They are repeated until they are done or replaced. */
   readonly requests: readonly HostRequest[];
-  /** Set if the masters know that the reporting directory is an old copy, or in use twice. */
+  /** Set if the masters know that the host's data directory is an outdated copy, or that two processes use it. */
   readonly refusal: ReportRefusal | undefined;
   /** The buckets (groups of shards, see report-sums.ts) for which the next report must list every replica. */
   readonly pullBuckets: readonly number[];
@@ -589,8 +590,8 @@ export interface RegistryView {
   /** In the answer to a page request: the next page begins after this shard id; 0 if there is no further page. */
   readonly nextShardId: ShardId;
   /**
-   * The view is complete for ids above `afterShardId` up to `throughShardId`: a shard in this range that is not listed
-   * does not exist. If both are 0, it is complete for no range.
+   * The view lists every existing shard whose id is above `afterShardId` and at most `throughShardId`. If both are 0,
+   * the view is not known to be complete for any range of ids.
    */
   readonly afterShardId: ShardId;
   readonly throughShardId: ShardId;
@@ -625,7 +626,7 @@ export interface RegistryChange {
   readonly removedShardIds: readonly ShardId[];
   /** True if no further change was waiting, so that the reader is up to date after this change. */
   readonly isCurrent: boolean;
-  /** True if the changes so far cover the whole registry, so that whatever they have not listed does not exist. */
+  /** True if the changes so far cover the whole registry. A host or shard that no change has listed does not exist. */
   readonly isComplete: boolean;
   /**
    * All keyspaces whose shards are not all created yet. Every update has the whole list, even if the list has not

@@ -3,9 +3,9 @@
  * objects are written. This file decides what is held, and releases it when the import ends
  * (docs/internals/imports.md).
  *
- * Invariants: an import releases only the objects in its own input, and only after it has stored a progress note which
- * says that all of them are written. A repeated import that finds this note writes nothing, because it would bring back
- * objects and timers that have ended since.
+ * Invariants: an import releases only the objects in its own input, and only after it has recorded in a progress note
+ * that all of them are written. A repeated import that finds this note writes nothing, because writing again would
+ * bring back objects and timers that have ended since the first run.
  */
 import { hasReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";
@@ -22,7 +22,7 @@ export type ObjectName = { readonly type: string; readonly key: string };
 
 /**
  * Access to all shards of the keyspace. If a shard was split, `operate` does not retry the operation on the child
- * shards. Its callers must find those shards with `successors`.
+ * shards. The caller must find the child shards with `successors`.
  */
 export interface ImportKeyspaceAccess {
   shardIds(): Promise<readonly ShardId[]>;
@@ -58,8 +58,8 @@ export class ImportTimerSuspension {
 
   /**
    * Reads the progress note that an interrupted run of this import may have left in the shard, and decides whether to
-   * suspend the timers of all objects. Call it before the first page is sent. If `writes` is false, it only finds out
-   * whether timers can be suspended.
+   * suspend the timers of all objects. Call it before the first page is sent. If `writes` is false, this method only
+   * sets `isSupported`.
    */
   async begin(writes: boolean): Promise<void> {
     const state = await this.#readState();

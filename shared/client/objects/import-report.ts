@@ -15,17 +15,21 @@ export class ImportReport {
   readonly conflicts: ObjectName[] = [];
   readonly droppedWork: ObjectName[] = [];
   readonly #onSkipped: ((object: ObjectName) => void) | undefined;
-  /** The number of skipped objects, and the names of the first few. They are collected only without `onSkipped`. */
+  /** The number of skipped objects for the warning. It stays 0 if `onSkipped` is set. */
   #skipped = 0;
+  /** The names of the first `NAMES_MAX` skipped objects. It stays empty if `onSkipped` is set. */
   readonly #names: string[] = [];
-  /** Skipped objects whose names are unknown: below feature level 8, a partly written page reports only a count. */
+  /**
+   * The number of skipped objects whose names are unknown. Below feature level 8, a shard that writes part of a page
+   * reports only how many objects it wrote.
+   */
   #unnamed = 0;
 
   constructor(onSkipped: ((object: ObjectName) => void) | undefined) {
     this.#onSkipped = onSkipped;
   }
 
-  /** Records the result of one page, and returns the number of objects that the page has written. */
+  /** Records the result of one page, and returns how many of the page's objects were written. */
   addPage(records: readonly EncodedRecord[], result: ImportPageResult): number {
     const written = countWritten(result);
     this.imported += written;

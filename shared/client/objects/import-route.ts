@@ -1,6 +1,6 @@
 /**
- * Sends the requests of an import. If a shard is split meanwhile, they go to its successors, which are the child shards
- * of the split.
+ * Sends the requests of an import. If a shard is split during the import, the requests go to its successors, which are
+ * the child shards of the split.
  *
  * Invariant: a page of records is written once. After a split, its records go to the successors under the page's
  * original call id, and the successors have inherited the stored answers of their parent.
@@ -80,10 +80,10 @@ async function storedAnswer(
 }
 
 /**
- * Wraps `operate` so that it retries on a child shard if the shard was split. An import uses it for everything except
- * writing pages and the operations that go through `ImportKeyspaceAccess`. An operation with keys goes to the children
- * that have those keys. The other operations only check something against the object definitions, which any child can
- * do.
+ * Wraps `operate` so that it retries on a child shard if the shard was split. An operation with keys goes to the
+ * children that have those keys. An operation without keys only checks something against the object definitions, so any
+ * child can run it. An import uses this wrapper for all operations, with two exceptions: page writes, and operations
+ * that go through `ImportKeyspaceAccess`.
  */
 export function withRetryAfterSplit(shards: KeyspaceShardLookup, operate: CallShardOperation): CallShardOperation {
   const across: CallShardOperation = async (shardId, name, argument) => {

@@ -1,4 +1,4 @@
-/** An operator's view of objects: one object as it is stored, and the runs that have failed. */
+/** An operator's view of objects: one object as it is stored, and the calls and tasks that have failed. */
 import { errorText } from "../../errors.js";
 import {
   type EncodedFailure,
@@ -79,8 +79,8 @@ export async function findFailures(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
-  // Below feature level 4, an effect that failed permanently and has no `failed` handler is remembered only by the host
-  // that gave it up.
+  // An effect can fail permanently without having a `failed` handler. Below feature level 4, only the host that gave up
+  // on such an effect remembers it.
   const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
   const givenUp = [...answered.flatMap((page) => page.givenUp ?? []), ...remembered];
   const givenUpCount = answered.reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
@@ -118,7 +118,7 @@ function decoded({ args, caller, ...rest }: EncodedFailure): ObjectFailure {
   return { ...rest, ...(caller !== undefined && { caller }), ...(args !== undefined && { args: argumentsOf(args) }) };
 }
 
-/** Decodes the arguments of a call. If they are invalid, which may be why the call failed, it returns the raw bytes. */
+/** Decodes the arguments of a call. Invalid arguments, which may be why the call failed, are returned as raw bytes. */
 function argumentsOf(bytes: Uint8Array): readonly unknown[] {
   try {
     const args = decodeValue(bytes);

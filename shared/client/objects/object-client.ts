@@ -1,4 +1,7 @@
-/** The interface of a client of objects. `connect` and `open` return one, and `TestObjects` is one. */
+/**
+ * The interface of a client of objects. `connect` and `open` return such a client, and `TestObjects` implements the
+ * interface.
+ */
 
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/define.js";
@@ -29,8 +32,8 @@ export interface ObjectClient {
    * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods. This call
    * sends nothing: an object exists from its first command on.
    *
-   * `type` is its definition. A program that does not load the definition passes the name instead, and the type for the
-   * compiler: `object<typeof Account>("account", "alice")`.
+   * `type` is the object's definition. A program that does not load the definition passes the type's name instead, and
+   * gives the compiler the definition as a type argument: `object<typeof Account>("account", "alice")`.
    *
    * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
    * although it may be sent to several hosts. Only the outcome `unknown` leaves it open whether the command was
@@ -56,8 +59,9 @@ export interface ObjectClient {
 
   /**
    * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
-   * expired. It is a linearizable read that creates nothing. `authorize` is called as for `keys`. With the option
-   * `caller` it is called in that user's name, with this key, the name "exists" and the state of the object.
+   * expired. The check is a linearizable read that creates nothing. `authorize` is called in the same way as for
+   * `keys`. If the option `caller` is set, `authorize` is called in that user's name, and gets this key, the name
+   * "exists" and the object's state.
    *
    * @example
    * ```ts
@@ -76,7 +80,7 @@ export interface ObjectClient {
 
   /**
    * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
-   * type that the module no longer has needs role admin.
+   * type that the application no longer defines needs role admin.
    */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
 
@@ -85,7 +89,7 @@ export interface ObjectClient {
    * `type` is the definition, or its name.
    *
    * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
-   * While the index is being filled it waits, and fails with DL_ERR_INDEX_NOT_READY after the client's `timeoutMs`.
+   * While the index is being filled, `find` waits. It fails with DL_ERR_INDEX_NOT_READY after the client's `timeoutMs`.
    *
    * @example
    * ```ts
@@ -109,9 +113,9 @@ export interface ObjectClient {
   ): AsyncGenerator<Hit<Definition, Name, Query>>;
 
   /**
-   * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
-   * one, each once. Rows that are deleted before the reader gets them are left out. The collection needs
-   * `follow: true`.
+   * Subscribes to the rows that are appended to a collection. It yields each row once and in order: first the stored
+   * rows, and then new rows as they arrive. Rows that are deleted before the reader gets them are left out. The
+   * collection needs `follow: true`.
    *
    * Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To resume later, pass the `cursor`
    * of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
@@ -138,8 +142,8 @@ export interface ObjectClient {
    * Adds a WebSocket gateway to the application's own web server, through which web pages call, watch and follow
    * objects with `drumline/browser`.
    *
-   * Each call is made in the name that `authenticate` returns, for which this client needs role web. Throws
-   * DL_ERR_INVALID_ARGUMENT.
+   * Each call is made in the name of the user that `authenticate` returns. To call in a user's name, this client needs
+   * role web. Throws DL_ERR_INVALID_ARGUMENT.
    *
    * @example
    * ```ts
@@ -178,10 +182,11 @@ export interface ObjectClient {
   export(type?: string, options?: { readonly revisions?: boolean }): AsyncGenerator<ObjectRecord>;
 
   /**
-   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is
-   * checked completely before anything is written; for other sources, call with `dryRun` first. An error names the
-   * record and the number of objects written. In an empty keyspace, imported timers, alarms and expiries are suspended
-   * until all objects are in place. If the import fails, they stay suspended, so repeat it. Needs role admin.
+   * Creates objects with these states, rows and alarms. Existing objects are kept, unless `replace` is set. If
+   * `objects` is an array, it is checked completely before anything is written. For other sources, call with `dryRun`
+   * first. An error names the record and the number of objects written. In an empty keyspace, imported timers, alarms
+   * and expiries are suspended until all objects are in place. They stay suspended if the import fails, so repeat a
+   * failed import. Needs role admin.
    */
   import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
 
@@ -199,8 +204,8 @@ export interface ObjectClient {
   ): Promise<number>;
 
   /**
-   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. It runs no
-   * code of the application, so it works if the type is gone or its `migrate` throws. Needs role admin.
+   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. This method
+   * runs no application code, so it works even if the type is gone or its `migrate` throws. Needs role admin.
    */
   remove(
     target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
@@ -226,7 +231,7 @@ export interface ObjectClient {
 export interface FeedClient extends ObjectClient {
   /**
    * The change feed: yields every existing object and row, and then their changes. A reader that applies the batches in
-   * order ends up with what the keyspace has. A change may come twice, and states in between may be left out.
+   * order ends up with the same data as the keyspace. A change may come twice, and intermediate states may be left out.
    *
    * Needs role admin, and a keyspace with a change log. Fails with DL_ERR_CURSOR_EXPIRED if it cannot continue without
    * a gap. In that case, delete your copy of the data, and start again without `after`. After an error with
@@ -252,7 +257,7 @@ export interface FeedClient extends ObjectClient {
     options?: ChangesOptions<Type>,
   ): ObjectWatch<ChangeBatch<ObjectChange<Type>>>;
 
-  // The internal members are optional so that mocks need not have them. Every real client does.
+  // The internal members are optional so that mocks need not have them. Every real client implements them.
 
   /**
    * Like `changes`, but each change has all the fields of an export, and a batch may have a `mark` for point-in-time

@@ -12,8 +12,8 @@ export type { ObjectOptions };
 /** Options for all calls of the handle that a client's `object` returns. */
 export interface HandleOptions extends ObjectOptions {
   /**
-   * The name of the user on whose behalf the handle's calls and watches are made. `authorize` and the context get it as
-   * `caller`. The client needs role web, which the client that `open` returns has. `undefined` is refused: leave the
+   * The name of the user on whose behalf the handle's calls and watches are made. `authorize` and the context get this
+   * name as `caller`. The client needs role web. A client from `open` has that role. `undefined` is refused: leave the
    * option out to call in the client's name.
    */
   readonly caller?: string;
@@ -60,9 +60,9 @@ export function checkHandleOptions(options: HandleOptions): HandleOptions {
 }
 
 /**
- * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT for an invalid value, which
- * includes an option that is present with the value undefined. Otherwise `{ caller: user?.name }` would give a visitor
- * without a login the permissions of the server.
+ * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT for an invalid value. An explicit
+ * `caller: undefined` is invalid too. If it were accepted, `{ caller: user?.name }` would give a visitor without a
+ * login the permissions of the server.
  */
 export function readCallerOption(options: unknown): string | undefined {
   if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;

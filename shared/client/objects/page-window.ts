@@ -1,8 +1,8 @@
 /**
  * Decides how many pages of a transfer are in flight. One page per round trip wastes a link with high latency. Too many
- * pages wait in a queue, and the client's small calls wait behind them. So, as in TCP Vegas, the window grows while
- * requests take nearly as little time as the fastest one, and shrinks otherwise. With low latency or low bandwidth, it
- * stays small.
+ * pages wait in a queue, and the client's small calls wait behind them. So, as in TCP Vegas, the window grows while the
+ * latency of requests stays close to the lowest latency seen, and shrinks otherwise. With low latency or low bandwidth,
+ * it stays small.
  */
 
 /**
@@ -11,8 +11,8 @@
  */
 const PAGES_MAX = 32;
 /**
- * After a request that took longer than this, the window is at most the number of pages that were transferred while it
- * ran. A larger window could make an attempt exceed its time limit.
+ * A request that takes longer than this is slow. After a slow request, the window is at most the number of pages that
+ * were transferred during that request. A larger window could make an attempt exceed its time limit.
  */
 const SLOW_MS = 500;
 
@@ -25,7 +25,7 @@ export class PageWindow {
   #moved = 0;
   #shortestMs = Number.POSITIVE_INFINITY;
 
-  /** The window shrinks if a request takes longer than `tolerance` times the shortest. */
+  /** The window shrinks if a request takes longer than `tolerance` times the lowest latency seen. */
   constructor(max = PAGES_MAX, tolerance = 2) {
     this.#max = max;
     this.#tolerance = tolerance;
@@ -64,8 +64,8 @@ export class PageWindow {
       if (pages === 0 || tookMs === 0) return;
       this.#moved += pages;
       this.#shortestMs = Math.min(this.#shortestMs, tookMs);
-      // The new window is 0.5 to 4 times the number of pages that all requests transferred while this one ran. It is
-      // not based on the old window: if that was not used fully, nothing shows that the network can sustain it.
+      // The new window is 0.5 to 4 times the number of pages that all requests transferred during this request. The old
+      // window is not used as the base: if it was never full, nothing shows that the network can sustain its size.
       const headroom = 1 - tookMs / Math.min(this.#tolerance * this.#shortestMs, SLOW_MS);
       const gain = Math.max(0.5, Math.min(4, 1 + 6 * headroom));
       this.#size = Math.max(1, Math.min(this.#max, gain * (this.#moved - movedBefore)));
@@ -98,9 +98,7 @@ const STRIDE = 0.95;
 export class RowPagePrefetcher<Page extends RowPage> {
   readonly #window = new PageWindow();
   #ahead: { readonly after: number; readonly page: Promise<Page | undefined>; end(pages: number): void }[] = [];
-  /**
-   * How wide a range of keys each of the latest full pages has covered. It is used to guess where the next pages begin.
-   */
+  /** The width of the key range of each recent full page. These widths are used to guess where the next pages begin. */
   #spans: number[] = [];
 
   /**

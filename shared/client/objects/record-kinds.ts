@@ -10,7 +10,10 @@ import { checkKey } from "../../objects/define.js";
 import type { ObjectRecord } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 
-/** What a record of an import contains: an object, or only rows or only timers of an object whose record follows. */
+/**
+ * What a record of an import contains: an object, only rows, or only timers. Rows and timers belong to an object whose
+ * own record comes later.
+ */
 export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
@@ -34,8 +37,8 @@ export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
 };
 
 /**
- * A function that warns about the imported record at `place`, such as "record 7", unless a warning with the same
- * `text` was already given for any record.
+ * A function that warns about the imported record at `place`, such as "record 7". Each `text` is reported only once,
+ * even if it applies to several records.
  */
 export type RecordWarningHandler = (place: string, text: string) => void;
 
@@ -60,9 +63,7 @@ export function kindOf(record: ObjectRecord): RecordKind {
   return Array.isArray(timers) && !isGiven(state) ? "timers" : "object";
 }
 
-/**
- * Yields a warning for each field of the record that the import ignores, because records of this kind do not have it.
- */
+/** Yields a warning for each field that is not valid in this kind of record. The import ignores such fields. */
 export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable<string> {
   for (const [name, value] of Object.entries(record)) {
     if (RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
@@ -78,8 +79,8 @@ export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): strin
 }
 
 /**
- * Returns the error for an object whose record states how many rows or timers precede it in separate records, when the
- * import has found a different number.
+ * An object's record states how many of its rows or timers precede it in separate records. Returns the error for an
+ * import that has found a different number.
  */
 export function countMismatchError(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;

@@ -10,9 +10,9 @@ import type { ShardId } from "../../types/ids.js";
 import { nameOf } from "./record-kinds.js";
 
 /**
- * An imported record that may replace an existing object. `covered` names the collections that the import accounts for,
- * so that replacing them causes no warning. The import either has rows for them, or the record states how many of their
- * rows come in separate records.
+ * An imported record that may replace an existing object. `covered` names the collections that may be replaced without
+ * a warning. A collection is covered if the import has rows for it, or if the record states how many of its rows come
+ * in separate records.
  */
 export interface ReplacingRecord {
   readonly record: EncodedRecord;
@@ -20,8 +20,8 @@ export interface ReplacingRecord {
 }
 
 /**
- * Resolves to one item for each record: a warning if the record would drop unfinished effects or awaited replies, or
- * would empty a collection, and otherwise undefined.
+ * Resolves to one item for each record. The item is a warning if the record would drop unfinished effects, drop awaited
+ * replies, or empty a collection. Otherwise the item is undefined.
  */
 export async function findDataLossWarnings(
   operators: {

@@ -8,7 +8,7 @@ import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIdAllocator } from "./call-ids.js";
 import { createFollowTransport, type DataRoute } from "./data-calls.js";
 
-/** In whose name a `Route` sends its calls, and which additional checks the hosts must apply to those calls. */
+/** The caller of a `Route`'s calls, and the additional checks that hosts must apply to those calls. */
 interface Sender {
   /** The user in whose name the calls are made. Only a host or a web server may specify a caller. */
   readonly caller?: string | undefined;
