@@ -3,18 +3,18 @@
  * public.
  */
 export {
-  EXPORTED_DESCRIPTION,
-  EXPORTED_SNAPSHOT,
+  EXPORT_DESCRIPTION_FILE,
+  EXPORT_SNAPSHOT_FILE,
   type ExportDescription,
-  parseExport,
+  parseExportDescription,
   uploadPlaceholderPath,
   usedReplicaIds,
   writeExport,
 } from "./api/index.js";
 export {
-  indexOfPayload,
-  isObjectPayload,
+  isObjectSnapshot,
   readSnapshotInventory,
+  readSnapshotLogIndex,
   readStoredObjects,
   rewriteSnapshotForRestore,
   type SnapshotInventory,

@@ -5,7 +5,7 @@
  */
 import type { HttpServer } from "../shared/access/index.js";
 import type { ConnectOptions, FeedClient } from "../shared/client/objects/index.js";
-import { invalid } from "../shared/input/arguments.js";
+import { invalidArgument } from "../shared/input/arguments.js";
 import type { ObjectCalls } from "../shared/objects/port.js";
 import type { NodeHost } from "./host/nodehost.js";
 import type { ObjectCallsOptions } from "./objects/host.js";
@@ -54,6 +54,6 @@ export async function serveObjects(host: ObjectHost, options: ServeObjectsOption
 
 function codeOf(host: ObjectHost): NodeHost["objectCode"] {
   const code: NodeHost["objectCode"] | undefined = Object(host).objectCode;
-  if (code === undefined) throw invalid("the host must be a NodeHost of the same version of drumline");
+  if (code === undefined) throw invalidArgument("the host must be a NodeHost of the same version of drumline");
   return code;
 }

@@ -1,7 +1,7 @@
 /** Tests the package export `drumline/testing` the way its users import it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvCommand, kvApp, kvBytes } from "./apps/index.js";
+import { encodeKvCommand, encodeKvText, kvApp } from "./apps/index.js";
 import { checkStateMachine, createMemoryLogDb, filesSuite, logDbSuite, MemoryLogStore, SimDisk } from "./testing.js";
 
 logDbSuite("memory, through the public entry point", async () => {
@@ -16,7 +16,9 @@ filesSuite("SimDisk, through the public entry point", async () => {
 });
 
 test("a state machine that keeps the contract has no problems, one that breaks it has", async () => {
-  const commands = ["a", "b", "c"].map((key) => encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(key) }));
+  const commands = ["a", "b", "c"].map((key) =>
+    encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(key) }),
+  );
   assert.deepEqual(await checkStateMachine(kvApp(), commands), []);
   let calls = 0;
   const chance = {

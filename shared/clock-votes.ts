@@ -20,7 +20,7 @@ export interface ClockVote {
  * The range in which the median of the machines' clocks must lie. Some machines may not have reported. The median is in
  * this range no matter what their clocks show.
  */
-export interface ClockRange {
+export interface MedianClockRange {
   readonly machines: number;
   /**
    * The lower end of the range: the latest time that a majority of the machines have reached, as an offset like
@@ -32,7 +32,7 @@ export interface ClockRange {
 }
 
 /** Returns the range in which the median of the machines' clocks lies. Its ends are offsets, like `offsetMs`. */
-export function medianClockRange(votes: Iterable<ClockVote>): ClockRange {
+export function medianClockRange(votes: Iterable<ClockVote>): MedianClockRange {
   const machines = new Map<string, number[]>();
   for (const { machine, offsetMs } of votes) {
     const ofHosts = machines.get(machine) ?? [];

@@ -395,7 +395,7 @@ function messageOf(code: ErrorCode, detail: string | undefined): string {
  * Returns the error's message without the standard text of its code. When this remainder (the detail) is sent to
  * another process, the OpError constructor there adds the standard text again.
  */
-export function detailOf({ code, message }: Pick<OpError, "code" | "message">): string {
+export function errorDetailOf({ code, message }: Pick<OpError, "code" | "message">): string {
   const { text } = ERROR_CODES[code];
   if (message.startsWith(`${text}: `)) return message.slice(text.length + 2);
   return code === WITHOUT_PREFIX && message !== text ? message : "";
@@ -406,7 +406,7 @@ export function copyError(
   error: OpError,
   changes: { readonly detail?: string; readonly outcome?: Outcome; readonly cause?: unknown },
 ): OpError {
-  const { detail = detailOf(error), outcome = error.outcome, cause = error.cause } = changes;
+  const { detail = errorDetailOf(error), outcome = error.outcome, cause = error.cause } = changes;
   return new OpError(error.code, detail === "" ? undefined : detail, { outcome, cause, fields: error });
 }
 
@@ -416,7 +416,7 @@ export function invalidArgumentWithReason(reason: ErrorReason, detail: string): 
 }
 
 /** True for an OpError with this reason. @internal */
-export function hasReason(value: unknown, reason: ErrorReason): boolean {
+export function hasErrorReason(value: unknown, reason: ErrorReason): boolean {
   return isOpError(value) && value.reason === reason;
 }
 
@@ -481,7 +481,7 @@ export function isDiskFull(value: unknown): boolean {
 }
 
 /** The code of an operating system error (EIO, ENOENT, …); undefined for other errors. */
-export function systemCode(value: unknown): string | undefined {
+export function systemErrorCode(value: unknown): string | undefined {
   if (!isError(value) || isOpError(value) || !("code" in value)) return undefined;
   return typeof value.code === "string" && /^E[A-Z]+$/.test(value.code) ? value.code : undefined;
 }
@@ -491,7 +491,7 @@ export function systemCode(value: unknown): string | undefined {
  * unchanged. Do not use this function for the host's Raft log, whose disk errors are fatal (FatalStorageError).
  */
 export function toDiskOpError(value: unknown, what: string, outcome: Outcome = "rejected"): unknown {
-  if (systemCode(value) === undefined) return value;
+  if (systemErrorCode(value) === undefined) return value;
   const code = isDiskFull(value) ? "DL_ERR_DISK_FULL" : "DL_ERR_STORAGE_FAILED";
   return new OpError(code, `${what}: ${errorText(value)}`, { outcome, cause: value });
 }

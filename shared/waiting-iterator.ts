@@ -2,7 +2,7 @@
  * An async iterator without a queue. The code that creates it keeps the items and hands them out through a callback,
  * and so decides which items a slow consumer gets.
  */
-export class WaitingIterator<Item> implements AsyncIterator<Item> {
+export class PullIterator<Item> implements AsyncIterator<Item> {
   readonly #take: (isEnded: boolean) => Item | undefined;
   readonly #leave: () => void;
   /** One callback for each `next` that waits. */

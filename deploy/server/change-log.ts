@@ -1,5 +1,5 @@
 /** The option `changeLog` of `open`, which is also the flag `--change-log`. */
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 
 /**
@@ -34,7 +34,7 @@ export function parseChangeLogSize(value: unknown): ChangeLogBound | undefined {
 export function parseChangeLogFlag(flag: unknown): ChangeLogBound | undefined {
   const bound = parseChangeLogSize(flag === "off" ? false : flag === "on" || flag);
   if (flag === undefined || bound !== undefined) return bound;
-  throw invalid(
+  throw invalidArgument(
     `--change-log is followed by ${JSON.stringify(flag)}, expected nothing, on, off, or ${CHANGE_LOG_SIZES}`,
   );
 }

@@ -16,7 +16,7 @@ import {
   lockDirectory,
   writeDurably,
 } from "../../nodehost/datadir/host-dir.js";
-import { isOpError, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
+import { isOpError, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 
@@ -64,7 +64,7 @@ export async function readServeFile(data: string): Promise<ServeFile | undefined
   try {
     parsed = JSON.parse(await readFile(path, "utf8"));
   } catch (error) {
-    if (systemCode(error) === "ENOENT") return undefined;
+    if (systemErrorCode(error) === "ENOENT") return undefined;
     if (!(error instanceof SyntaxError)) throw await explainPermissionError(error);
   }
   const { version, deploymentId, mode, hadMaster, hadKeyspace } = Object(parsed);

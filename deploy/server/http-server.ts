@@ -5,7 +5,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { DashboardResponse } from "../../master/dashboard/index.js";
 import { checkAddress } from "../../nodehost/index.js";
-import { type HttpServer, isAllowedHostName, listen } from "../../shared/access/http.js";
+import { bindHttpServer, type HttpServer, isAllowedHostName } from "../../shared/access/http.js";
 import { errorText } from "../../shared/errors.js";
 import type { ProcessMetrics } from "./process-metrics.js";
 
@@ -76,7 +76,7 @@ export async function startHttpServer(options: HttpOptions): Promise<HttpServer>
   const server = createServer((request, response) => {
     answer(options, request, response).catch((error: unknown) => send(response, 500, errorText(error)));
   });
-  return await listen(server, options.address);
+  return await bindHttpServer(server, options.address);
 }
 
 async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {

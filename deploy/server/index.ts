@@ -1,5 +1,5 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
-import { warn } from "../../nodehost/api/warn.js";
+import { logOrEmitWarning } from "../../nodehost/api/warn.js";
 import { createObjectApp, definitionsByName } from "../../nodehost/objects/app.js";
 import { connect, type FeedClient, type ObjectClient } from "../../shared/client/objects/index.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
@@ -109,7 +109,11 @@ async function openDeployment(
       if (replaceAll(definitions, definitionsOf(next))) inEmptyContext(single.redefine);
       const fixed = changedImmutableOptions(options, next).join(", ");
       if (fixed !== "" && fixed !== changedImmutableOptions(options, latest).join(", "))
-        warn(logger, {}, `reuse cannot change ${fixed} of the running deployment: restart the process for that`);
+        logOrEmitWarning(
+          logger,
+          {},
+          `reuse cannot change ${fixed} of the running deployment: restart the process for that`,
+        );
       latest = next;
     };
     const opened = Object.assign(client, { addresses, close, [Symbol.asyncDispose]: close });

@@ -8,11 +8,11 @@ import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import { pluralize } from "../../shared/text/count.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { appNameForStorage, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
+import { appNameForStorage, type ObjectStorage, storageOfApp } from "../../shared/types/storage.js";
 import type { ChangeLogBound } from "./change-log.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
@@ -62,7 +62,7 @@ export async function untilHostKnown({ master, host, signal }: StartupContext): 
     if (!isKnown) master.loop.poke();
     if (directoryFaultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
-    return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);
+    return isKnown && (featureLevel >= FEATURE_LEVEL_MAX || isHeld);
   });
   const { hosts, featureLevel } = master.store.view();
   // Tell the host the feature level now. Otherwise the first commands after an upgrade would still run at the old
@@ -93,7 +93,7 @@ export async function ensureMainKeyspace(starting: StartupContext, address: stri
   } else if (found === undefined) await createMain(address, shape);
   else if (shards === "auto") await turnOnAuto(found, address, warn);
   else if (shards !== undefined) compareShards(found, shards, warn);
-  const kept = storageOf(master.store.view().keyspaces.get(MAIN)?.spec.app ?? "");
+  const kept = storageOfApp(master.store.view().keyspaces.get(MAIN)?.spec.app ?? "");
   if (found !== undefined && (storage ?? kept) !== kept) {
     warn(`storage is ${storage}, but keyspace ${MAIN} keeps the storage ${kept}: change it with restore --storage`);
   }
@@ -199,7 +199,9 @@ export async function waitForMainKeyspace(starting: StartupContext): Promise<num
 export async function ensureChangeLog({ master, host, warn }: StartupContext, bound: ChangeLogBound): Promise<void> {
   const ranges = master.store.view().keyspaces.get(MAIN)?.ranges ?? [];
   const options = { timeoutMs: STEP_LIMIT_MS };
-  const calls = ranges.map(({ shardId }) => host.objects?.call(operationCall(shardId, "changeLog", bound), options));
+  const calls = ranges.map(({ shardId }) =>
+    host.objects?.call(encodeShardOperationCall(shardId, "changeLog", bound), options),
+  );
   const failed = (await Promise.allSettled(calls)).filter((result) => result.status === "rejected");
   if (failed.length === 0) return;
   warn(

@@ -3,7 +3,7 @@
  * so that the sum over all masters is correct.
  */
 
-import { HOST_STATES } from "../../master/detect/index.js";
+import { HOST_STATE_TRAITS } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
 import {
   type CapacityNotes,
@@ -12,12 +12,12 @@ import {
   findReplacementHosts,
   type PlanView,
 } from "../../master/plan/index.js";
-import { hostFaults } from "../../master/views/host-notes.js";
-import type { LeaderState } from "../../master/views/leader-state.js";
-import { shardFindings } from "../../master/views/shard-views.js";
+import { summarizeHostFaults } from "../../master/views/host-notes.js";
+import type { LeadingMasterState } from "../../master/views/leader-state.js";
+import { collectShardWarnings } from "../../master/views/shard-views.js";
 import { collectSplitMetrics } from "../../master/views/split-figures.js";
 import { VERSION } from "../../nodehost/index.js";
-import { setBuildInfo } from "../../shared/env/build-info.js";
+import { setBuildInfoMetric } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 
@@ -33,7 +33,7 @@ export interface MetricsScrapeState {
 }
 
 export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: MetricsScrapeState = {}): void {
-  setBuildInfo(metrics, VERSION);
+  setBuildInfoMetric(metrics, VERSION);
   const { leading, term } = master.store.leadership();
   const view = master.loop.view();
   const plan = view === undefined ? undefined : master.loop.lastPlan;
@@ -58,7 +58,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
   const crashing = plan?.shards.filter(({ waits }) => waits.some(({ kind }) => kind === "crashesFollow")).length ?? 0;
   set("shards_crashing_hosts", "Shards that get no new replica, because they seem to crash their hosts", crashing);
-  const found = view && plan && shardFindings({ view, plan });
+  const found = view && plan && collectShardWarnings({ view, plan });
   set(
     "shards_refusing_writes",
     "Shards that reject writes because a log, disk, heap or memory is full",
@@ -105,7 +105,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics, scrapes: M
 
 function updateHostMetrics(set: (name: string, help: string, value: number) => void, view: PlanView | undefined): void {
   const { up, away } = hostCounts(view);
-  const { failing = 0, badTargets = 0 } = view === undefined ? {} : hostFaults(view);
+  const { failing = 0, badTargets = 0 } = view === undefined ? {} : summarizeHostFaults(view);
   set(
     "hosts_failing",
     "Hosts whose replicas are replaced because they keep crashing, freezing or disconnecting",
@@ -135,7 +135,7 @@ function updateHostMetrics(set: (name: string, help: string, value: number) => v
 function updateCapacityMetrics(
   master: Master,
   metrics: Metrics,
-  leading: LeaderState | undefined,
+  leading: LeadingMasterState | undefined,
   scrapes: MetricsScrapeState,
 ): void {
   const { env } = master.options;
@@ -167,7 +167,7 @@ function hostCounts(view: PlanView | undefined): { readonly up: number; readonly
   const hosts = view === undefined ? [] : [...view.detector.hosts.values()];
   const successors = view === undefined ? undefined : findReplacementHosts(view);
   return {
-    up: hosts.filter(({ liveness, state }) => liveness === "up" && !HOST_STATES[state].countsAsAway).length,
-    away: hosts.filter(({ hostId, state }) => HOST_STATES[state].countsAsAway && !successors?.has(hostId)).length,
+    up: hosts.filter(({ liveness, state }) => liveness === "up" && !HOST_STATE_TRAITS[state].countsAsAway).length,
+    away: hosts.filter(({ hostId, state }) => HOST_STATE_TRAITS[state].countsAsAway && !successors?.has(hostId)).length,
   };
 }

@@ -8,7 +8,7 @@ import { connect, defineObject } from "../../nodehost/objects.js";
 import { MasterClient } from "../../shared/client/index.js";
 import { SCHEMAS } from "../../shared/config/index.js";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { writeServeFile } from "./directory.js";
@@ -85,7 +85,7 @@ test("a new directory becomes a deployment with one voter, no TCP port and no ha
   const admin = adminOf(t, masterSocketOf(data));
   const { app, voters, shards } = await admin.waitForKeyspace("main");
   assert.deepEqual([app, voters, shards.length], ["main", 1, 12]);
-  assert.equal((await admin.status()).featureLevel, FEATURE_LEVEL);
+  assert.equal((await admin.status()).featureLevel, FEATURE_LEVEL_MAX);
   await Promise.all([drumline.close(), drumline.close()]);
   await assert.rejects(drumline.object(Counter, "a").count(), { code: "DL_ERR_CLOSED" });
   assert.throws(() => masterSocketOf(data), /no deployment of one process runs/);

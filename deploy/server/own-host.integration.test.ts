@@ -6,7 +6,7 @@ import { type TestContext, test } from "node:test";
 import { Client, Metadata } from "@grpc/grpc-js";
 import type { CallsDuplex } from "../../nodehost/grpc/call-streams.js";
 import { connect, defineObject } from "../../nodehost/objects.js";
-import { type CallsRequestSent, opErrorOf } from "../../shared/wire/index.js";
+import { errorFromGrpcStatus, type OutgoingCallsRequest } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
@@ -95,8 +95,8 @@ test("close ends a command that the host has begun with the outcome unknown", as
 test("a message arrives later, as a copy, and outside of the context of its sender", async () => {
   const request = new AsyncLocalStorage<string>();
   const { client, host } = request.run("the first request", pair);
-  const got: [CallsRequestSent, string | undefined][] = [];
-  host.on("data", (message: CallsRequestSent) => got.push([message, request.getStore()]));
+  const got: [OutgoingCallsRequest, string | undefined][] = [];
+  host.on("data", (message: OutgoingCallsRequest) => got.push([message, request.getStore()]));
   await next(host, "resume");
   const calls = Uint8Array.of(1, 2);
   request.run("a request", () => client.write({ calls: [{ id: 1, objectBlock: { calls } }] }));
@@ -112,7 +112,7 @@ test("a message arrives later, as a copy, and outside of the context of its send
 
 test("a message that cannot be encoded ends both ends of the stream, and not the process", async () => {
   const { client, host } = pair();
-  const errors = [client, host].map((end) => next<Parameters<typeof opErrorOf>[0]>(end, "error"));
+  const errors = [client, host].map((end) => next<Parameters<typeof errorFromGrpcStatus>[0]>(end, "error"));
   client.write({ calls: [{ id: 1, objectList: { type: ["not a string"] } }] });
-  for (const error of errors) assert.equal(opErrorOf(await error).code, "DL_ERR_INTERNAL");
+  for (const error of errors) assert.equal(errorFromGrpcStatus(await error).code, "DL_ERR_INTERNAL");
 });

@@ -8,8 +8,8 @@
 import { Duplex } from "node:stream";
 import type { NodeHost } from "../../nodehost/index.js";
 import type { OwnHost } from "../../shared/access/index.js";
-import { emptyContext } from "../../shared/patches/empty-context.js";
-import { CALLS, statusOf } from "../../shared/wire/index.js";
+import { createEmptyAsyncContext } from "../../shared/patches/empty-context.js";
+import { CALLS_STREAM_METHOD, errorToGrpcStatus } from "../../shared/wire/index.js";
 
 /**
  * Returns an in-memory connection to a host in this process. Returns undefined if the host must check the certificate
@@ -23,8 +23,16 @@ export function inProcessHostOf({
   return {
     address: apiAddress,
     openCalls(metadata) {
-      const client: Duplex = streamTo(() => host, CALLS.requestSerialize, CALLS.requestDeserialize);
-      const host: Duplex = streamTo(() => client, CALLS.responseSerialize, CALLS.responseDeserialize);
+      const client: Duplex = streamTo(
+        () => host,
+        CALLS_STREAM_METHOD.requestSerialize,
+        CALLS_STREAM_METHOD.requestDeserialize,
+      );
+      const host: Duplex = streamTo(
+        () => client,
+        CALLS_STREAM_METHOD.responseSerialize,
+        CALLS_STREAM_METHOD.responseDeserialize,
+      );
       serveLocal(Object.assign(host, { metadata }));
       return Object.assign(client, { cancel: () => void host.emit("cancelled") });
     },
@@ -36,7 +44,7 @@ export function inProcessHostOf({
  * flight, and the client reads every answer immediately.
  */
 function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode: (bytes: Buffer) => T): Duplex {
-  const context = emptyContext();
+  const context = createEmptyAsyncContext();
   return new Duplex({
     objectMode: true,
     read() {},
@@ -47,7 +55,7 @@ function streamTo<T>(peer: () => Duplex, encode: (message: T) => Buffer, decode:
           copy = decode(encode(message));
         } catch (error) {
           // As in gRPC, an error in encoding or decoding ends the stream, and does not crash the process.
-          const failure = Object.assign(new Error(), statusOf(error));
+          const failure = Object.assign(new Error(), errorToGrpcStatus(error));
           peer().destroy(failure);
           return done(failure);
         }

@@ -3,7 +3,7 @@
  * loaded only if the port is opened.
  */
 import type { AdminService } from "../../master/api/index.js";
-import { createDashboard } from "../../master/dashboard/index.js";
+import { createDashboardHandler } from "../../master/dashboard/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import type { HttpServer } from "../../shared/access/http.js";
@@ -46,7 +46,7 @@ export async function startSingleProcessHttp(
       started.host?.writeHealthMetrics();
       if (started.master !== undefined) updateMasterMetrics(started.master, env.metrics, scrapes);
     },
-    pages: createDashboard({ env, ask: async (question) => await started.admin?.look(question) }),
+    pages: createDashboardHandler({ env, ask: async (question) => await started.admin?.look(question) }),
   });
   return [server, env];
 }

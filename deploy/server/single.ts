@@ -5,9 +5,9 @@
  */
 
 import { startAdminService } from "../../master/api/index.js";
-import { deriveTiming } from "../../master/detect/index.js";
-import { checkSchedules, Master, Schedules } from "../../master/loop/index.js";
-import { warn } from "../../nodehost/api/warn.js";
+import { deriveDetectorTiming } from "../../master/detect/index.js";
+import { checkSchedules, Master, ScheduledJobRunner } from "../../master/loop/index.js";
+import { logOrEmitWarning } from "../../nodehost/api/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
 import { type App, type NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
 import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js";
@@ -157,7 +157,11 @@ function checkSettings(settings: FullSettings, { logger }: Env): void {
   const listening = (["api", "admin"] as const).flatMap((name) => portOf(settings, name)?.listen ?? []);
   const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
   if (open.length === 0 || securityOf(settings) !== undefined) return;
-  warn(logger, {}, `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`);
+  logOrEmitWarning(
+    logger,
+    {},
+    `anyone who can reach ${open.join(" or ")} has full access: there are no certificates (tlsDir)`,
+  );
 }
 
 /** Reads the id of the deployment. In a new directory, creates the deployment by storing its id in serve.json. */
@@ -216,7 +220,7 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
   if (answering > 0 && options.changeLog !== undefined) await ensureChangeLog(starting, options.changeLog);
-  for (const text of [...problems, ...newerObjectWarnings(starting)]) warn(env.logger, {}, text);
+  for (const text of [...problems, ...newerObjectWarnings(starting)]) logOrEmitWarning(env.logger, {}, text);
   const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
   await options.onHostOpen?.(host, env);
   const readiness = host.watchReadiness();
@@ -225,7 +229,7 @@ async function startParts(plain: Context): Promise<Omit<SingleProcessDeployment,
     (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyKeyspaceIsIncomplete(starting) : ""));
   const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
-  const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
+  const schedules = new ScheduledJobRunner(env, master, { backup, scrub, balance: undefined });
   plain.cleanup.add("schedules", async () => schedules.close());
   const addresses = { api: host.apiAddress, admin, http, objects };
   const redefine = (): void => host.objects?.redefine?.();
@@ -257,7 +261,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     members: [member],
     isAlone: true,
     dataDir: servePaths(settings.data).master,
-    timing: deriveTiming(settings.downAfter),
+    timing: deriveDetectorTiming(settings.downAfter),
     rttMs: settings.rttMs,
     dataCheckIntervalMs: settings.dataCheckInterval,
     onFatal: options.onFatal,

@@ -8,8 +8,8 @@ import { lstat, mkdir, mkdtemp, readlink, rm, rmdir, symlink } from "node:fs/pro
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { errorText, OpError, systemCode } from "../../shared/errors.js";
-import { socketAddress } from "../../shared/input/host-port.js";
+import { errorText, OpError, systemErrorCode } from "../../shared/errors.js";
+import { unixSocketAddress } from "../../shared/input/host-port.js";
 
 const RUN = "run";
 const MASTER = "master.sock";
@@ -39,7 +39,7 @@ export async function makeSockets(data: string): Promise<Sockets> {
     folder = await mkdtemp(join(isUsable(join(tmpdir(), "drumline-XXXXXX")) ? tmpdir() : "/tmp", "drumline-"));
     await symlink(folder, run);
   }
-  const [master, host] = [socketAddress(join(folder, MASTER)), socketAddress(join(folder, HOST))];
+  const [master, host] = [unixSocketAddress(join(folder, MASTER)), unixSocketAddress(join(folder, HOST))];
   return { master, host, remove: () => removeRun(run) };
 }
 
@@ -55,10 +55,10 @@ export function hasMasterSocket(data: string): boolean {
 export function masterSocketOf(data: string): string {
   const path = join(data, RUN, MASTER);
   try {
-    return socketAddress(realpathSync(path));
+    return unixSocketAddress(realpathSync(path));
   } catch (error) {
     let what = `cannot use ${path}, which only its owner may access: ${errorText(error)}`;
-    if (systemCode(error) !== "EACCES") {
+    if (systemErrorCode(error) !== "EACCES") {
       what = existsSync(join(data, "serve.json"))
         ? `no deployment of one process runs on ${data}: start it, or give the addresses of the masters`
         : `${data} is not a data directory of drumline serve or open()`;

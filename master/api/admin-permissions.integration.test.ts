@@ -8,18 +8,25 @@ import { NODE_HOST_ROLES } from "../../nodehost/grpc/permissions.js";
 import { Access, Guard } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { ROLES, type Role, roleIncludes } from "../../shared/tls/index.js";
-import { CALLS, callUnary, MASTER_SERVICE, type Method, NODE_HOST_SERVICE, serve } from "../../shared/wire/index.js";
+import { CALLER_ROLES, type Role, roleIncludes } from "../../shared/tls/index.js";
+import {
+  CALLS_STREAM_METHOD,
+  callUnary,
+  createGrpcHandlers,
+  MASTER_SERVICE,
+  type Method,
+  NODE_HOST_SERVICE,
+} from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import type { Master } from "../loop/index.js";
-import { MASTER_ROLES } from "./admin-permissions.js";
+import { REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { startAdminService } from "./admin-service.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
 const mutualTls = ca.issue("server");
 const tokenFile = ca.path("tokens");
-writeFileSync(tokenFile, ROLES.map((role) => `${role} ${role}er ${tokenOf(role)}`).join("\n"), { mode: 0o600 });
+writeFileSync(tokenFile, CALLER_ROLES.map((role) => `${role} ${role}er ${tokenOf(role)}`).join("\n"), { mode: 0o600 });
 
 function tokenOf(role: Role): string {
   return `${role}-`.padEnd(40, "0");
@@ -36,7 +43,7 @@ async function start(service: Readonly<Record<string, AnyMethod>>, roles: Readon
   const unary = mapValues(service, asUnary);
   server.addService(
     unary,
-    serve(unary, handlers, () => {}),
+    createGrpcHandlers(unary, handlers, () => {}),
   );
   const address = await bindServer(server, "127.0.0.1:0", guard);
   const close = async (): Promise<void> => {
@@ -70,8 +77,8 @@ async function refusalBy(client: Client, method: AnyMethod): Promise<string | un
 }
 
 const SERVICES = [
-  ["Master", MASTER_SERVICE, MASTER_ROLES],
-  ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS }, NODE_HOST_ROLES],
+  ["Master", MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL],
+  ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD }, NODE_HOST_ROLES],
 ] as const;
 
 for (const [name, service, roles] of SERVICES) {
@@ -82,7 +89,7 @@ for (const [name, service, roles] of SERVICES) {
     assert.deepEqual(Object.keys(roles).sort(), Object.keys(service).sort());
     const server = await start(methods, needs);
     t.after(server.close);
-    for (const role of ROLES) {
+    for (const role of CALLER_ROLES) {
       const access = new Access({ tls: { caFile: mutualTls.caFile }, token: tokenOf(role) });
       const { credentials, options } = access.channel(server.address);
       const client = new Client(server.address, credentials, options);

@@ -6,7 +6,7 @@ import { demandRole, type RoleTable } from "../../shared/access/index.js";
 import type { CallContext, MASTER_SERVICE } from "../../shared/wire/index.js";
 
 /** The role that a caller needs for each call of the masters' admin service. */
-export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
+export const REQUIRED_ROLE_BY_ADMIN_CALL: RoleTable<typeof MASTER_SERVICE> = {
   status: "read",
   listHosts: "read",
   listShards: "read",

@@ -4,46 +4,46 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, demandRole, GrpcServerLimiter, Guard, portWarning } from "../../shared/access/index.js";
+import { Access, apiAccessWarning, demandRole, GrpcServerLimiter, Guard } from "../../shared/access/index.js";
 import { serverWithoutCredentials } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
+import { createGrpcHandlers, GRPC_OPTIONS, type GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
 import { capacityNotes } from "../plan/index.js";
 import { collectKeyspaceStats, keyspaceSummaryOf } from "../views/keyspace-views.js";
-import type { LeaderState } from "../views/leader-state.js";
+import type { LeadingMasterState } from "../views/leader-state.js";
 import { buildPlanReply } from "../views/plan-view.js";
 import { backupAndCertificateStatus } from "../views/protection.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
-import { eventList, hostList, operationList, statusOf } from "../views/views.js";
-import { checkForcedRemovalRole, MASTER_ROLES } from "./admin-permissions.js";
+import { buildMasterStatusReply, eventList, hostList, operationList } from "../views/views.js";
+import { checkForcedRemovalRole, REQUIRED_ROLE_BY_ADMIN_CALL } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
-import { downloadBackup, getBackup, localMasterHandlers, runBackup } from "./backup-calls.js";
-import { listBackups, readBackup } from "./backup-files.js";
+import { downloadBackup, getBackupProgress, handleBackupRequest, localMasterHandlers } from "./backup-calls.js";
+import { listBackups, readBackupChunk } from "./backup-files.js";
 import { createShards } from "./create-shards.js";
 import type { DashboardContext } from "./dashboard/dashboard-overview.js";
 import { answerDashboardQuery } from "./dashboard/dashboard-queries.js";
-import { Forwarder } from "./forward.js";
+import { AdminCallForwarder } from "./forward.js";
 import { type AdminContext, acknowledgeLoss, setHostState } from "./host-admin.js";
 import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
 import { changeMasters } from "./master-admin.js";
 import { recoverShards } from "./recover-shards.js";
 import { checkRecoveryConfirmed, confirmRecovery } from "./recovery.js";
-import { restoreCopy, resumeCopy } from "./restore-keyspace.js";
+import { restoreAsNewKeyspaceOrShard, resumeRestoredKeyspace } from "./restore-keyspace.js";
 import { restoreShards } from "./restore-shards.js";
 import {
   cancelOperation,
   deleteShard,
+  handleScrubRequest,
   holdShard,
   moveLeader,
   moveReplica,
+  pauseOrResumeScheduler,
   releaseQuarantine,
-  scrub,
-  setScheduler,
   updateShard,
 } from "./shard-admin.js";
 import { setShardDefaults } from "./shard-defaults.js";
@@ -89,18 +89,18 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const { env, master, security } = options;
   const guard = security === undefined ? undefined : new Guard({ ...security, env });
   const limits = new GrpcServerLimiter(env);
-  const guarded = guard?.serverOptions(MASTER_SERVICE, MASTER_ROLES);
+  const guarded = guard?.serverOptions(MASTER_SERVICE, REQUIRED_ROLE_BY_ADMIN_CALL);
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
-  const forwarder = new Forwarder(master, new Access({ tls: security?.mutualTls }));
+  const forwarder = new AdminCallForwarder(master, new Access({ tls: security?.mutualTls }));
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
       { method, error: errorText(error) },
       "a call failed with an internal error; please report this bug",
     );
-  server.addService(MASTER_SERVICE, serve(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
+  server.addService(MASTER_SERVICE, createGrpcHandlers(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
   const address = await bindServer(server, options.address, guard);
   limits.limitConnections(server);
-  const removePort = master.certificates.addPort(() => portWarning(address, guard));
+  const removePort = master.certificates.addPort(() => apiAccessWarning(address, guard));
   const close = async (): Promise<void> => {
     removePort();
     forwarder.close();
@@ -116,9 +116,9 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   return { address, look: queryDashboard, close };
 }
 
-function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
+function handlers(options: AdminServiceOptions, forwarder: AdminCallForwarder): GrpcHandlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
-  const leading = (): LeaderState | undefined => leadingOf(master);
+  const leading = (): LeadingMasterState | undefined => leadingOf(master);
   // The status lists the NATS servers of this master, even if the call is forwarded to the leader. The leader's list
   // may contain a loopback address, which is valid only on the leader's machine.
   const natsServers = (options.nats ?? []).flatMap((server) => serverWithoutCredentials(server) ?? []);
@@ -136,7 +136,11 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
           return { ...(await forwarder.forward(MASTER_SERVICE.status, request, context)), natsServers };
         } catch (error) {
           return {
-            ...statusOf(master, version, { leading: undefined, counts: undefined, why: errorText(error) }),
+            ...buildMasterStatusReply(master, version, {
+              leading: undefined,
+              counts: undefined,
+              why: errorText(error),
+            }),
             natsServers,
           };
         }
@@ -149,7 +153,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         ? (await master.slicer.run(collectKeyspaceStats(own.view), "urgent")).map(keyspaceSummaryOf)
         : [];
       return {
-        ...statusOf(master, version, { leading: own, counts, capacity, why: "" }),
+        ...buildMasterStatusReply(master, version, { leading: own, counts, capacity, why: "" }),
         natsServers,
         ...spares,
         keyspaces,
@@ -206,11 +210,11 @@ type MutatingCalls =
 /** Returns the handlers of the calls that change something. */
 function mutatingHandlers(
   { env, master, settings }: AdminServiceOptions,
-  forwarder: Forwarder,
-  leading: () => LeaderState | undefined,
-): Pick<Handlers<typeof MASTER_SERVICE>, MutatingCalls> {
-  const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
-  const sure = (own: LeaderState): AdminContext => {
+  forwarder: AdminCallForwarder,
+  leading: () => LeadingMasterState | undefined,
+): Pick<GrpcHandlers<typeof MASTER_SERVICE>, MutatingCalls> {
+  const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
+  const sure = (own: LeadingMasterState): AdminContext => {
     checkRecoveryConfirmed(own.view);
     return at(own);
   };
@@ -243,9 +247,11 @@ function mutatingHandlers(
     setShardDefaults: forwarder.atLeader(MASTER_SERVICE.setShardDefaults, leading, (r, own) =>
       setShardDefaults(at(own), settings, r),
     ),
-    setScheduler: forwarder.atLeader(MASTER_SERVICE.setScheduler, leading, (r, own) => setScheduler(at(own), r)),
+    setScheduler: forwarder.atLeader(MASTER_SERVICE.setScheduler, leading, (r, own) =>
+      pauseOrResumeScheduler(at(own), r),
+    ),
     changeMasters: forwarder.atLeader(MASTER_SERVICE.changeMasters, leading, (r, own) => changeMasters(at(own), r)),
-    scrub: forwarder.atLeader(MASTER_SERVICE.scrub, leading, (r, own) => scrub(at(own), r)),
+    scrub: forwarder.atLeader(MASTER_SERVICE.scrub, leading, (r, own) => handleScrubRequest(at(own), r)),
     releaseQuarantine: forwarder.atLeader(MASTER_SERVICE.releaseQuarantine, leading, (r, own) =>
       releaseQuarantine(at(own), r),
     ),
@@ -268,16 +274,16 @@ type BackupCalls = `${"run" | "get" | "download" | "read"}Backup` | "listBackups
 
 function backupCalls(
   { env, master, settings, backupDir }: AdminServiceOptions,
-  forwarder: Forwarder,
-  leading: () => LeaderState | undefined,
-): Pick<Handlers<typeof MASTER_SERVICE>, BackupCalls> {
-  const at = ({ view }: LeaderState): AdminContext => ({ env, master, view });
+  forwarder: AdminCallForwarder,
+  leading: () => LeadingMasterState | undefined,
+): Pick<GrpcHandlers<typeof MASTER_SERVICE>, BackupCalls> {
+  const at = ({ view }: LeadingMasterState): AdminContext => ({ env, master, view });
   const service = MASTER_SERVICE;
   return {
-    runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => runBackup(at(own), backupDir, r)),
-    getBackup: forwarder.atLeader(service.getBackup, leading, (r, own) => getBackup(at(own), r)),
+    runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => handleBackupRequest(at(own), backupDir, r)),
+    getBackup: forwarder.atLeader(service.getBackup, leading, (r, own) => getBackupProgress(at(own), r)),
     listBackups: forwarder.atLeader(service.listBackups, leading, (r) => listBackups(master, backupDir, r.directory)),
-    readBackup: forwarder.atLeader(service.readBackup, leading, (r) => readBackup(master, r)),
+    readBackup: forwarder.atLeader(service.readBackup, leading, (r) => readBackupChunk(master, r)),
     downloadBackup(request, context) {
       const own = leading();
       if (own === undefined) return forwarder.forwardStream(service.downloadBackup, request, context);
@@ -285,9 +291,9 @@ function backupCalls(
     },
     restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
       checkRecoveryConfirmed(own.view);
-      return restoreCopy(at(own), own, settings, r);
+      return restoreAsNewKeyspaceOrShard(at(own), own, settings, r);
     }),
-    resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeCopy(at(own), r)),
+    resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeRestoredKeyspace(at(own), r)),
   };
 }
 
@@ -295,13 +301,13 @@ function backupCalls(
  * Returns the leader's view of the deployment and its latest plan. Returns undefined until this master has taken over
  * the leadership and made its first plan, because answers before that would be wrong.
  */
-function leadingOf(master: Master): LeaderState | undefined {
+function leadingOf(master: Master): LeadingMasterState | undefined {
   const view = master.loop.view();
   const plan = master.loop.lastPlan;
   return view === undefined || plan === undefined ? undefined : { view, plan };
 }
 
-function dashboardContextOf(master: Master, leading: LeaderState): DashboardContext {
+function dashboardContextOf(master: Master, leading: LeadingMasterState): DashboardContext {
   const { deploymentId, timing } = master.options;
   const about = { deploymentId, masterId: master.replicaId, masters: master.members(), downAfterMs: timing.downMs };
   return {

@@ -9,18 +9,18 @@
  */
 
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { compareMembership, type ShardToAdopt } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec } from "./create-shards.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
+import { checkNewShardName, checkShardSpec } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface AdoptRequest extends Audit {
+interface AdoptRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly name: string;
   readonly dryRun: boolean;
@@ -35,14 +35,14 @@ interface AdoptRequest extends Audit {
 export async function adoptShard(context: AdminContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;
   const { shardId, name, dryRun } = request;
-  if (shardId < 1) throw invalid(`shard_id is ${shardId}, expected at least 1`);
+  if (shardId < 1) throw invalidArgument(`shard_id is ${shardId}, expected at least 1`);
   const known = view.db.shards.get(shardId);
   if (known !== undefined && name !== "" && name !== known.spec.name) {
     const what = `shard ${shardId} already exists, and is not named ${JSON.stringify(name.slice(0, 128))}`;
     throw new OpError("DL_ERR_SHARD_EXISTS", `${what}: rename it with shard change`);
   }
   if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} already exists`] };
-  const found = buildAdoptEntry(view, shardId, settings);
+  const found = buildShardToAdopt(view, shardId, settings);
   if (found === undefined) {
     const runs = view.reports.replicasOf(shardId).length > 0;
     if (!runs) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no reachable host runs shard ${shardId}`);
@@ -50,17 +50,17 @@ export async function adoptShard(context: AdminContext, settings: ReplicaSetting
     throw new OpError("DL_ERR_REJECTED", what);
   }
   const entry = { ...found, spec: { ...found.spec, name } };
-  checkSpec(entry.spec);
-  checkNewName(name);
+  checkShardSpec(entry.spec);
+  checkNewShardName(name);
   checkMembers(view, entry);
   if (name !== "" && view.db.names.get(name) !== undefined) {
     throw new OpError("DL_ERR_SHARD_EXISTS", `shard ${view.db.names.get(name)} has the name ${name}`);
   }
-  const plan = [`shard ${shardId} (${entry.spec.app}) is taken over with ${membersText(entry.membership)}`];
+  const plan = [`shard ${shardId} (${entry.spec.app}) is taken over with ${formatMembers(entry.membership)}`];
   if (dryRun) return { adopted: false, plan };
   const atMs = env.wallClockMs();
   const adopted = await master.store.commit({ kind: "adoptShards", entries: [entry], highestShardId: shardId, atMs });
-  const text = `${plan[0]}: ${auditText(request)}`;
+  const text = `${plan[0]}: ${formatAuditReason(request)}`;
   const event = { kind: "appendEvent", severity: "info", event: "shard.adopted", subject: `shard:${shardId}` } as const;
   if (adopted > 0) await master.store.commit({ ...event, text, atMs });
   master.loop.poke();
@@ -78,7 +78,7 @@ function checkMembers(view: PlanView, { shardId, membership }: ShardToAdopt): vo
 }
 
 /** Formats the members of a shard for an operator, as "replica <id> on <host id>, …". */
-export function membersText(m: Membership): string {
+export function formatMembers(m: Membership): string {
   return [...membersOf(m)].map(([id, hostId]) => `replica ${id} on ${hostId}`).join(", ");
 }
 
@@ -86,7 +86,11 @@ export function membersText(m: Membership): string {
  * Builds the record with which a shard is adopted, from the newest membership that any of its replicas reports. Returns
  * undefined if no report contains both a membership and an app.
  */
-export function buildAdoptEntry(view: PlanView, shardId: ShardId, settings: ReplicaSettings): ShardToAdopt | undefined {
+export function buildShardToAdopt(
+  view: PlanView,
+  shardId: ShardId,
+  settings: ReplicaSettings,
+): ShardToAdopt | undefined {
   let best: { readonly membership: Membership; readonly app: string } | undefined;
   for (const { info } of view.reports.replicasOf(shardId)) {
     if (info?.membership === undefined || info.fault !== "" || info.membership.voters.size === 0) continue;

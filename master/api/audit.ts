@@ -1,5 +1,5 @@
 /** The reason and the author of a command, which are recorded with every change. */
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 
 const REASON_MAX = 300;
@@ -8,13 +8,13 @@ const BY_MAX = 100;
 const PRINTABLE = /^[^\p{Cc}\p{Cf}]*$/u;
 
 /** The fields of an admin request that say why it was made, and by whom. */
-export interface Audit {
+export interface AuditFields {
   readonly reason: string;
   readonly by: string;
 }
 
 /** Formats the reason and the author, for example "kernel update (by ann@ops1)". Throws DL_ERR_INVALID_ARGUMENT. */
-export function auditText({ reason, by }: Audit): string {
+export function formatAuditReason({ reason, by }: AuditFields): string {
   check("reason", reason, REASON_MAX);
   check("by", by, BY_MAX);
   const who = by === "" ? "somebody" : by;
@@ -24,7 +24,7 @@ export function auditText({ reason, by }: Audit): string {
 function check(name: string, text: string, max: number): void {
   if (text.length <= max && PRINTABLE.test(text)) return;
   const what = `${name} is ${JSON.stringify(text.slice(0, 50))}, expected at most ${max} printable characters`;
-  throw invalid(what);
+  throw invalidArgument(what);
 }
 
 /** Formats a count with at most five reasons, for example "3 members (shard 1: reason; shard 2: reason; …)". */

@@ -4,12 +4,17 @@
  */
 import * as path from "node:path";
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { producerToIterable } from "../../shared/pulled.js";
-import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
-import { type BackupOperation, type BackupResult, createDownloadTarget, type DownloadPart } from "../backup/index.js";
+import type { GrpcHandlers, MASTER_SERVICE } from "../../shared/wire/index.js";
+import {
+  type BackupDownloadPart,
+  type BackupOperation,
+  type BackupResult,
+  createDownloadTarget,
+} from "../backup/index.js";
 import type { Master } from "../loop/index.js";
-import { listOwnBackups, readOwnBackup, removeOwnBackup } from "./backup-files.js";
+import { listOwnBackups, readOwnBackupChunk, removeOwnBackup } from "./backup-files.js";
 import type { AdminContext } from "./host-admin.js";
 
 interface RunRequest {
@@ -23,11 +28,15 @@ interface RunRequest {
  * Starts a backup into a directory, and waits for its end unless the request has `detach`. If the request names no
  * directory, the backup goes into `backupDir`, which is a setting of this master.
  */
-export async function runBackup({ master }: AdminContext, backupDir: string | undefined, request: RunRequest) {
+export async function handleBackupRequest(
+  { master }: AdminContext,
+  backupDir: string | undefined,
+  request: RunRequest,
+) {
   const { keep, mastersOnly } = request;
   const directory = request.directory || backupDir;
   if (directory === undefined)
-    throw invalid("directory is missing, and the masters have no backupDir: give one, or download");
+    throw invalidArgument("directory is missing, and the masters have no backupDir: give one, or download");
   const isBackupDir = backupDir !== undefined && path.relative(backupDir, directory) === "";
   const options = { directory, isBackupDir, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
   const operation = master.beginBackup(options);
@@ -39,7 +48,7 @@ export async function runBackup({ master }: AdminContext, backupDir: string | un
  * Returns the progress or result of a recent backup. Throws DL_ERR_OPERATION_NOT_FOUND, or the error with which the
  * backup has failed.
  */
-export function getBackup({ master }: AdminContext, { id }: { readonly id: string }) {
+export function getBackupProgress({ master }: AdminContext, { id }: { readonly id: string }) {
   const operation = master.backups.recent.find((one) => one.id === id);
   if (operation !== undefined) return replyOf(operation);
   const why = "if another master has begun it, drumline backup list shows whether it is complete";
@@ -57,7 +66,7 @@ function replyOf({ id, directory, progress, outcome }: BackupOperation) {
 export async function* downloadBackup(context: AdminContext, mastersOnly: boolean, signal: AbortSignal) {
   const { env, master } = context;
   let operation: BackupOperation | undefined;
-  const parts = producerToIterable<DownloadPart>((send) => {
+  const parts = producerToIterable<BackupDownloadPart>((send) => {
     operation = master.backups.begin(mastersOnly, () => createDownloadTarget(env, send, signal));
     return operation.ended;
   });
@@ -81,10 +90,10 @@ function describeMaster({ backups, certificates }: Master) {
 export function localMasterHandlers(
   master: Master,
   backupDir: string | undefined,
-): Pick<Handlers<typeof MASTER_SERVICE>, OwnCalls> {
+): Pick<GrpcHandlers<typeof MASTER_SERVICE>, OwnCalls> {
   return {
     listOwnBackups: ({ directory }) => listOwnBackups(master, backupDir, directory),
-    readOwnBackup: (request) => readOwnBackup(master, request),
+    readOwnBackup: (request) => readOwnBackupChunk(master, request),
     removeOwnBackup: ({ id }) => removeOwnBackup(master, backupDir, id),
     describeMaster: async () => describeMaster(master),
   };

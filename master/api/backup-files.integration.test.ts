@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { OpError } from "../../shared/errors.js";
 import { tempDir } from "../../test/kit/temp.js";
 import type { Master } from "../loop/index.js";
-import { readBackup, readOwnBackup, removeOwnBackup } from "./backup-files.js";
+import { readBackupChunk, readOwnBackupChunk, removeOwnBackup } from "./backup-files.js";
 
 test("a file is read from the master that has it, and is missing only if that is certain", async () => {
   const [root, disk] = [await tempDir(), await tempDir()];
@@ -15,11 +15,14 @@ test("a file is read from the master that has it, and is missing only if that is
   await writeFile(join(disk, root, "run/shard-1/snapshot.dls"), "abc");
   const read = (file: string, third: Promise<unknown>) => {
     const askEach = (_method: unknown, { path, offset }: { path: string; offset: number }) => [
-      readOwnBackup(leader, { path: join(disk, path), offset }).then((reply) => ({ master: { replicaId: 2 }, reply })),
+      readOwnBackupChunk(leader, { path: join(disk, path), offset }).then((reply) => ({
+        master: { replicaId: 2 },
+        reply,
+      })),
       third,
     ];
     const leader: Master = { replicaId: 1, peers: { askEach } } as unknown as Master;
-    return readBackup(leader, { path: join(root, file), offset: 1 });
+    return readBackupChunk(leader, { path: join(root, file), offset: 1 });
   };
   const hanging = new Promise(() => {});
   assert.equal(new TextDecoder().decode((await read("run/shard-1/snapshot.dls", hanging)).data ?? undefined), "bc");

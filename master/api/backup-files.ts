@@ -7,13 +7,13 @@
  * say so.
  */
 import * as path from "node:path";
-import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
+import { EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE } from "../../nodehost/backups.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import { isBackupName, listStoredBackups, MANIFEST_FILE_NAME, STARTED_FILE_NAME } from "../backup/index.js";
+import { BACKUP_STARTED_FILE_NAME, isBackupName, listStoredBackups, MANIFEST_FILE_NAME } from "../backup/index.js";
 import type { Master } from "../loop/index.js";
 import type { PeerAnswer } from "../members/index.js";
 
@@ -37,7 +37,7 @@ export async function listBackups(master: Master, backupDir: string | undefined,
   const unanswered = answers.filter(({ reply }) => reply === undefined).map(silenceText);
   if (given !== "" && !lists.some(({ found }) => found)) {
     const where = lists.length === 1 ? "the leading master" : "the masters";
-    throw invalid([`${given} is not found on ${where}`, ...unanswered].join("; "));
+    throw invalidArgument([`${given} is not found on ${where}`, ...unanswered].join("; "));
   }
   type Listed = (typeof lists)[number]["backups"][number] & { readonly masterId: number };
   const byId = new Map<string, Listed[]>();
@@ -63,7 +63,8 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
  */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");
-  if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
+  if (given !== "" && !path.isAbsolute(given))
+    throw invalidArgument(`directory is ${given}, expected an absolute path`);
   const files = createRealFiles();
   const found = directory !== "" && (await files.exists(directory));
   const stored = found ? await listStoredBackups(files, directory).catch(unreadable(master, directory)) : [];
@@ -89,13 +90,13 @@ function baseOf(master: Master, backupDir: string): string {
 
 /** Removes one backup of this deployment from `backupDir`. The leading master calls this to delete old backups. */
 export async function removeOwnBackup(master: Master, backupDir: string | undefined, id: string) {
-  if (backupDir === undefined) throw invalid(`master ${master.replicaId} has no backupDir`);
-  if (!isBackupName(id)) throw invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
+  if (backupDir === undefined) throw invalidArgument(`master ${master.replicaId} has no backupDir`);
+  if (!isBackupName(id)) throw invalidArgument(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
   const directory = path.join(baseOf(master, backupDir), id);
   await createRealFiles()
     .remove(directory)
     .catch((error: unknown) => {
-      throw invalid(`master ${master.replicaId} cannot remove ${directory}: ${errorText(error)}`);
+      throw invalidArgument(`master ${master.replicaId} cannot remove ${directory}: ${errorText(error)}`);
     });
   return {};
 }
@@ -106,8 +107,8 @@ interface ReadRequest {
 }
 
 /** Reads a piece of a file from the first master that has it. */
-export async function readBackup(master: Master, request: ReadRequest) {
-  const own = await readOwnBackup(master, request);
+export async function readBackupChunk(master: Master, request: ReadRequest) {
+  const own = await readOwnBackupChunk(master, request);
   if (own.found || own.hasBackup) return own;
   const asked = master.peers.askEach(MASTER_SERVICE.readOwnBackup, request);
   const found = asked.map(async (answer) => {
@@ -125,19 +126,24 @@ export async function readBackup(master: Master, request: ReadRequest) {
  * Reads a piece of a backup file on this master's disk. Only three kinds of files can be read: a backup's manifest, the
  * description file of a shard's export, and the snapshot file of a shard's export.
  */
-export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
+export async function readOwnBackupChunk(master: Master, { path: file, offset }: ReadRequest) {
   if (
     !path.isAbsolute(file) ||
-    ![MANIFEST_FILE_NAME, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))
+    ![MANIFEST_FILE_NAME, EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE].includes(path.basename(file))
   ) {
-    throw invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
+    throw invalidArgument(
+      `path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`,
+    );
   }
   const read = async () => {
     const files = createRealFiles();
     if (!(await files.exists(file))) {
       const run = path.resolve(file, path.basename(file) === MANIFEST_FILE_NAME ? ".." : "../..");
       const names = await files.list(run);
-      return { found: false, hasBackup: names.includes(MANIFEST_FILE_NAME) || names.includes(STARTED_FILE_NAME) };
+      return {
+        found: false,
+        hasBackup: names.includes(MANIFEST_FILE_NAME) || names.includes(BACKUP_STARTED_FILE_NAME),
+      };
     }
     const handle = await files.open(file, { readOnly: true });
     const data = new Uint8Array(LIMITS.backupPieceBytes);
@@ -149,6 +155,6 @@ export async function readOwnBackup(master: Master, { path: file, offset }: Read
 
 function unreadable(master: Master, name: string): (error: unknown) => never {
   return (error) => {
-    throw invalid(`master ${master.replicaId} cannot read ${name}: ${errorText(error)}`);
+    throw invalidArgument(`master ${master.replicaId} cannot read ${name}: ${errorText(error)}`);
   };
 }

@@ -4,13 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { TimeSlicer } from "../../shared/scheduling/slicer.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import type { Master } from "../loop/index.js";
-import type { LeaderState } from "../views/leader-state.js";
+import type { LeadingMasterState } from "../views/leader-state.js";
 import { createShards } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
-import { restoreCopy } from "./restore-keyspace.js";
+import { restoreAsNewKeyspaceOrShard } from "./restore-keyspace.js";
 
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
@@ -47,7 +47,7 @@ test("a name made of digits is refused, because it looks like an id", async () =
 
 test("three hosts of which one is dead accept a new shard, but no restore from a backup", async () => {
   const world = World.ready(3);
-  world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
+  world.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL_MAX });
   world.kill(1);
   world.run(TIMING.disconnectedMs);
   assert.match((await create(world)).plan.join(), /voters on h[23], h[23], h1$/);
@@ -55,5 +55,8 @@ test("three hosts of which one is dead accept a new shard, but no restore from a
   const context = { env, master: { slicer: new TimeSlicer(env, 100) }, view: world.view() } as AdminContext;
   const copy = { ...WISH, name: "copy", source: "backup", region: "", placement: [], shards: 1, firstSlots: [] };
   const request = { ...copy, isKeyspace: false, finish: false, dryRun: true, by: "", reason: "" };
-  await assert.rejects(restoreCopy(context, {} as LeaderState, SETTINGS, request), /2 of 3 voters placed/);
+  await assert.rejects(
+    restoreAsNewKeyspaceOrShard(context, {} as LeadingMasterState, SETTINGS, request),
+    /2 of 3 voters placed/,
+  );
 });

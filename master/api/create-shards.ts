@@ -8,20 +8,20 @@
 import { INITIAL_SHARD_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
+  isSameShardSpec,
   type MasterView,
   type ReplicaLocation,
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
-  sameSpec,
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { hostCapacityWarnings, type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
+import { findPlacementRulesProblem, hostCapacityWarnings, type PlanView, placeNewShard } from "../plan/index.js";
 
 const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
@@ -33,7 +33,7 @@ const TICKS_MAX = 10_000;
 const ENTRIES_MAX = 2 ** 40;
 
 /** What `createShards` needs besides the request. */
-export interface CreateContext {
+export interface CreateShardsContext {
   readonly env: Env;
   readonly master: Master;
   readonly settings: ReplicaSettings;
@@ -41,7 +41,7 @@ export interface CreateContext {
 }
 
 /** The request of the admin call that creates shards. */
-export interface CreateRequest {
+export interface CreateShardsRequest {
   readonly key: string;
   readonly app: string;
   readonly name: string;
@@ -59,7 +59,7 @@ export interface CreateRequest {
 /**
  * The reply of the admin call that creates shards. `created` is true if the call has created at least one new shard.
  */
-export interface CreateReply {
+export interface CreateShardsReply {
   readonly shardIds: ShardId[];
   readonly created: boolean;
   readonly plan: string[];
@@ -70,23 +70,26 @@ export interface CreateReply {
  * DL_ERR_SHARD_EXISTS or DL_ERR_NOT_LEADER. After an error the shards that were already created remain. The same call
  * with the same key creates the rest.
  */
-export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
+export async function createShards(
+  context: CreateShardsContext,
+  request: CreateShardsRequest,
+): Promise<CreateShardsReply> {
   const { master, signal, env } = context;
   const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
   // A repeated call commits nothing for existing shards. Its answer comes from this master's replica of shard 0, so
   // that replica must catch up first.
   if (first !== undefined) await master.store.catchUp();
-  const members = withDefaults(request, master.store.view(), first?.spec);
+  const members = withShardDefaults(request, master.store.view(), first?.spec);
   const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
   checkKey(master.store.view(), request.key, shardRequests);
-  const reply: CreateReply = { shardIds: [], created: false, plan: evenVoteCountWarnings(members) };
+  const reply: CreateShardsReply = { shardIds: [], created: false, plan: evenVoteCountWarnings(members) };
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
   const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
   const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaLocation[]): Promise<ShardId> => {
     // Skip the command if the shard exists: it would return the same id, but record the event `shard.created` again.
     const made = madeWith(master.store.view(), clientKey);
-    if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
+    if (made !== undefined && !made.tombstone && isSameShardSpec(made.spec, spec)) return made.shardId;
     return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
   };
   const hostIds = new Set<HostId>();
@@ -113,16 +116,16 @@ function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
  * the masters' shard defaults. A retried request instead takes the values from `existing`, the spec that its first
  * attempt created. So the retry succeeds even if the defaults have changed since. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function withDefaults(
+export function withShardDefaults(
   request: ShardDefaults & { readonly defaulted?: readonly string[] },
   db: MasterView,
   existing: ShardSpec | undefined,
 ): ShardDefaults {
   const { defaulted = [] } = request;
-  const members = withFieldsFrom(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_SHARD_DEFAULTS);
+  const members = overrideShardDefaults(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_SHARD_DEFAULTS);
   const problem = membersProblem(members);
   if (problem !== undefined && problem !== membersProblem(request)) {
-    throw invalid(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
+    throw invalidArgument(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
   }
   return members;
 }
@@ -131,9 +134,14 @@ export function withDefaults(
  * Returns a copy of `base` in which the given `fields` have the values of `from`. Throws DL_ERR_INVALID_ARGUMENT for an
  * unknown field.
  */
-export function withFieldsFrom(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
+export function overrideShardDefaults(
+  base: ShardDefaults,
+  fields: readonly string[],
+  from: ShardDefaults,
+): ShardDefaults {
   const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
-  if (unknown !== undefined) throw invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
+  if (unknown !== undefined)
+    throw invalidArgument(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
   const of = <Field extends keyof ShardDefaults>(field: Field) => (fields.includes(field) ? from : base)[field];
   return { voters: of("voters"), nonVotings: of("nonVotings"), witnesses: of("witnesses"), placement: of("placement") };
 }
@@ -150,15 +158,20 @@ interface ShardRequest {
   readonly clientKey: string;
 }
 
-function shardRequestsOf(request: CreateRequest, members: ShardDefaults, settings: ReplicaSettings): ShardRequest[] {
+function shardRequestsOf(
+  request: CreateShardsRequest,
+  members: ShardDefaults,
+  settings: ReplicaSettings,
+): ShardRequest[] {
   const { key, app, name } = request;
   const { voters, nonVotings, witnesses, placement } = members;
   const count = request.count === 0 ? 1 : request.count;
-  if (app === "") throw invalid("app is missing");
-  checkSpec({ ...members, name });
-  checkNewName(name);
-  if (key !== "" && !KEY.test(key)) throw invalid(`key is ${shown(key)}, expected 1 to 128 printable characters`);
-  if (count > COUNT_MAX) throw invalid(`count is ${count}, expected 1 to ${COUNT_MAX}`);
+  if (app === "") throw invalidArgument("app is missing");
+  checkShardSpec({ ...members, name });
+  checkNewShardName(name);
+  if (key !== "" && !KEY.test(key))
+    throw invalidArgument(`key is ${shown(key)}, expected 1 to 128 printable characters`);
+  if (count > COUNT_MAX) throw invalidArgument(`count is ${count}, expected 1 to ${COUNT_MAX}`);
   if (request.shardId !== 0) throw new OpError("DL_ERR_NOT_IMPLEMENTED", "shard ids chosen by the caller");
   const shardRequests: ShardRequest[] = [];
   for (let n = 1; n <= count; n++) {
@@ -176,19 +189,21 @@ function shardRequestsOf(request: CreateRequest, members: ShardDefaults, setting
  * Checks the name of a new or renamed shard. A name that has only digits would be mistaken for a shard id. Throws
  * DL_ERR_INVALID_ARGUMENT.
  */
-export function checkNewName(name: string): void {
+export function checkNewShardName(name: string): void {
   if (/^\d+$/.test(name))
-    throw invalid(`name is ${shown(name)}, expected a letter in it: digits alone are the id of a shard`);
+    throw invalidArgument(`name is ${shown(name)}, expected a letter in it: digits alone are the id of a shard`);
 }
 
 /** Checks the spec of a new or changed shard. Throws DL_ERR_INVALID_ARGUMENT. */
-export function checkSpec(spec: Pick<ShardSpec, "name" | "voters" | "nonVotings" | "witnesses" | "placement">): void {
+export function checkShardSpec(
+  spec: Pick<ShardSpec, "name" | "voters" | "nonVotings" | "witnesses" | "placement">,
+): void {
   const { name } = spec;
   if (name !== "" && !NAME.test(name)) {
-    throw invalid(`name is ${shown(name)}, expected 1 to 128 letters, digits, ".", "_" or "-"`);
+    throw invalidArgument(`name is ${shown(name)}, expected 1 to 128 letters, digits, ".", "_" or "-"`);
   }
   const problem = membersProblem(spec);
-  if (problem !== undefined) throw invalid(problem);
+  if (problem !== undefined) throw invalidArgument(problem);
 }
 
 function membersProblem(members: ShardDefaults): string | undefined {
@@ -197,7 +212,7 @@ function membersProblem(members: ShardDefaults): string | undefined {
   if (nonVotings > NON_VOTINGS_MAX) return `non_votings is ${nonVotings}, expected 0 to ${NON_VOTINGS_MAX}`;
   const most = Math.min(WITNESSES_MAX, voters - 1);
   if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${pluralize(voters, "voter")}`;
-  return rulesProblem(members);
+  return findPlacementRulesProblem(members);
 }
 
 /** Warns about an even number of votes: the shard would tolerate just as many failures with one vote fewer. */
@@ -210,10 +225,10 @@ export function evenVoteCountWarnings({ voters, witnesses }: Pick<ShardSpec, "vo
 }
 
 /** Returns the request's replica settings. A missing setting (0 in the request) gets the master's default. */
-function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaSettings {
+function settingsOf(request: CreateShardsRequest, defaults: ReplicaSettings): ReplicaSettings {
   const given = (key: keyof ReplicaSettings, max: number): number => {
     const value = request.settings?.[key] ?? 0;
-    if (value > max) throw invalid(`${key} is ${value}, expected at most ${max}`);
+    if (value > max) throw invalidArgument(`${key} is ${value}, expected at most ${max}`);
     return value === 0 ? defaults[key] : value;
   };
   const settings = {
@@ -224,7 +239,9 @@ function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaS
   };
   const { electionTicks, heartbeatTicks } = settings;
   if (electionTicks < 2 * heartbeatTicks) {
-    throw invalid(`electionTicks is ${electionTicks}, expected at least twice heartbeatTicks (${heartbeatTicks})`);
+    throw invalidArgument(
+      `electionTicks is ${electionTicks}, expected at least twice heartbeatTicks (${heartbeatTicks})`,
+    );
   }
   return settings;
 }

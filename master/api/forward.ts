@@ -3,7 +3,7 @@
  * because the leadership has just moved, the caller gets DL_ERR_NOT_LEADER, which is retryable.
  */
 import { type Client, Metadata } from "@grpc/grpc-js";
-import { type Access, CALLER_KEY, GrpcClient } from "../../shared/access/index.js";
+import { type Access, CALLER_METADATA_KEY, GrpcClient } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { type CallContext, callStream, callUnary, type Method } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
@@ -14,7 +14,7 @@ const FORWARDED = "drumline-forwarded";
 const TIMEOUT_MS = 600_000;
 
 /** Forwards admin calls from this master to the leading master. */
-export class Forwarder {
+export class AdminCallForwarder {
   readonly #master: Master;
   readonly #access: Access;
   readonly #clients = new Map<string, Client>();
@@ -85,7 +85,7 @@ export class Forwarder {
     }
     const metadata = new Metadata();
     metadata.set(FORWARDED, String(replicaId));
-    for (const caller of context.metadata.get(CALLER_KEY)) metadata.set(CALLER_KEY, caller);
+    for (const caller of context.metadata.get(CALLER_METADATA_KEY)) metadata.set(CALLER_METADATA_KEY, caller);
     return { leader, metadata };
   }
 
@@ -109,7 +109,7 @@ export class Forwarder {
  * that the history records who has really made a change.
  */
 function signed<Request>(request: Request, { metadata }: Pick<CallContext, "metadata">): Request {
-  const [caller] = metadata.get(CALLER_KEY);
+  const [caller] = metadata.get(CALLER_METADATA_KEY);
   if (caller === undefined || typeof request !== "object" || request === null || !("by" in request)) return request;
   return Object.assign(request, { by: decodeURIComponent(String(caller)) });
 }

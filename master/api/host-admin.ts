@@ -6,15 +6,15 @@
 
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId } from "../../shared/types/ids.js";
-import type { Command, HostRecord } from "../db/index.js";
+import type { HostRecord, MasterCommand } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type DrainForecast, forecastDrain, forecastQuorumLoss, type PlanView } from "../plan/index.js";
 import { toHostMessages } from "../views/views.js";
-import { type Audit, auditText, formatCountWithReasons } from "./audit.js";
+import { type AuditFields, formatAuditReason, formatCountWithReasons } from "./audit.js";
 
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
@@ -27,7 +27,7 @@ export interface AdminContext {
   readonly view: PlanView;
 }
 
-interface HostStateRequest extends Audit {
+interface HostStateRequest extends AuditFields {
   readonly hostId: string;
   readonly hostIds: readonly string[];
   readonly wanted: string;
@@ -38,7 +38,7 @@ interface HostStateRequest extends Audit {
 }
 
 interface HostChange {
-  readonly commands: readonly Command[];
+  readonly commands: readonly MasterCommand[];
   readonly plan: readonly string[];
   /** Describes the risk that causes the request to be refused unless it is forced. Empty if the request is safe. */
   readonly against: string;
@@ -54,7 +54,7 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = resolveHostRecords(context.view, given);
   if (Object.keys(request.labels).length > 0)
-    throw invalid("labels cannot be set by this request: set them in the host's configuration");
+    throw invalidArgument("labels cannot be set by this request: set them in the host's configuration");
   const { commands, plan, against } = await context.master.slicer.run(changeOf(context, request, hosts), "urgent");
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
@@ -65,7 +65,7 @@ export async function setHostState(context: AdminContext, request: HostStateRequ
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };
 }
 
-async function give({ master }: AdminContext, commands: readonly Command[]): Promise<void> {
+async function give({ master }: AdminContext, commands: readonly MasterCommand[]): Promise<void> {
   for (const command of commands) await master.store.commit(command);
   master.loop.poke();
 }
@@ -77,7 +77,7 @@ async function give({ master }: AdminContext, commands: readonly Command[]): Pro
 export function resolveHostRecords(view: PlanView, hostIds: readonly string[]): Chosen {
   const unique = [...new Set(hostIds)];
   if (unique.length === 0 || unique.length > HOSTS_MAX) {
-    throw invalid(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
+    throw invalidArgument(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
   }
   return unique.map((hostId) => {
     const host = view.db.hosts.get(hostId);
@@ -98,16 +98,18 @@ function* changeOf(context: AdminContext, request: HostStateRequest, hosts: Chos
     case "removed":
       return yield* removal(context, request, hosts);
     default:
-      throw invalid(`wanted is ${JSON.stringify(request.wanted)}, expected none, maintenance, draining or removed`);
+      throw invalidArgument(
+        `wanted is ${JSON.stringify(request.wanted)}, expected none, maintenance, draining or removed`,
+      );
   }
 }
 
 function backInUse({ env }: AdminContext, request: HostStateRequest, hosts: Chosen): HostChange {
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
   const drained = hosts.filter((h) => h.draining).map((h) => h.hostId);
   const kept = hosts.filter((h) => h.maintenanceUntilMs > 0);
-  const commands: Command[] = kept.map(({ hostId }) => {
+  const commands: MasterCommand[] = kept.map(({ hostId }) => {
     return { kind: "setMaintenance", hostId, untilMs: 0, reason, atMs };
   });
   if (drained.length > 0) commands.push({ kind: "drainHosts", hostIds: drained, draining: false, reason, atMs });
@@ -125,15 +127,15 @@ function* maintenance(
 ): SteppedComputation<HostChange> {
   const { durationMs } = request;
   if (durationMs < 1 || durationMs > MAINTENANCE_MAX_MS) {
-    throw invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
+    throw invalidArgument(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
   }
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
   const untilMs = Math.round(atMs + durationMs);
   const away = [...hosts.map((h) => h.hostId), ...inMaintenance(view)];
   const lost = yield* forecastQuorumLoss(view, view.detector.effectiveMs, away);
   const time = `${Math.round(durationMs / 1_000)} s`;
-  const commands = hosts.map(({ hostId }): Command => {
+  const commands = hosts.map(({ hostId }): MasterCommand => {
     return { kind: "setMaintenance", hostId, untilMs, reason, atMs };
   });
   const plan = hosts.map(({ hostId }) => `${hostId}: leaders move away; its replicas are not replaced for ${time}`);
@@ -149,10 +151,10 @@ function inMaintenance(view: PlanView): HostId[] {
 
 function* drain({ env, view }: AdminContext, request: HostStateRequest, hosts: Chosen): SteppedComputation<HostChange> {
   const hostIds = hosts.map((h) => h.hostId);
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const all = [...new Set([...hostIds, ...[...view.db.hosts.values()].filter(isDraining).map((h) => h.hostId)])];
   const forecast = yield* forecastDrain(view, view.detector.effectiveMs, all);
-  const commands: Command[] = [{ kind: "drainHosts", hostIds, draining: true, reason, atMs: env.wallClockMs() }];
+  const commands: MasterCommand[] = [{ kind: "drainHosts", hostIds, draining: true, reason, atMs: env.wallClockMs() }];
   const plan = drainLines(forecast);
   if (view.db.scheduler.paused) plan.push("warning: the scheduler is paused, so no member leaves until it is resumed");
   return { commands, plan, against: againstDrain(forecast) };
@@ -190,9 +192,9 @@ function* removal(
   request: HostStateRequest,
   hosts: Chosen,
 ): SteppedComputation<HostChange> {
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
-  const commands = hosts.map(({ hostId }): Command => ({ kind: "removeHost", hostId, reason, atMs }));
+  const commands = hosts.map(({ hostId }): MasterCommand => ({ kind: "removeHost", hostId, reason, atMs }));
   const plan: string[] = [];
   const against: string[] = [];
   for (const { hostId } of hosts) {
@@ -216,7 +218,7 @@ function* removal(
   return { commands, plan, against: against.join("; ") };
 }
 
-interface LossRequest extends Audit {
+interface LossRequest extends AuditFields {
   readonly hostIds: readonly string[];
   readonly undo: boolean;
 }
@@ -237,7 +239,7 @@ export async function acknowledgeLoss(context: AdminContext, request: LossReques
     );
   }
   const hostIds = hosts.map((h) => h.hostId);
-  const [reason, atMs] = [auditText(request), env.wallClockMs()];
+  const [reason, atMs] = [formatAuditReason(request), env.wallClockMs()];
   await give(context, [{ kind: "acknowledgeLoss", hostIds, acknowledged: !request.undo, reason, atMs }]);
   return { hosts: toHostMessages(master.loop.view() ?? view, hosts) };
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
-import { SLOTS } from "../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
@@ -19,7 +19,7 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   const { shards } = await masters.waitForKeyspace("accounts", TIMEOUT);
   assert.deepEqual(
     shards.map(({ firstSlot, lastSlot }) => [firstSlot, lastSlot]),
-    [0, 1, 2, 3].map((i) => [(i * SLOTS) / 4, ((i + 1) * SLOTS) / 4 - 1]),
+    [0, 1, 2, 3].map((i) => [(i * KEYSPACE_SLOT_COUNT) / 4, ((i + 1) * KEYSPACE_SLOT_COUNT) / 4 - 1]),
   );
   assert.deepEqual((await masters.createKeyspace("accounts", request)).shards.length, 4, "a repeated call is no error");
   await assert.rejects(masters.createKeyspace("accounts", { ...request, shards: 5 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));

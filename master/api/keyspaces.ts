@@ -5,14 +5,14 @@
 
 import { builtinApps } from "../../nodehost/apps/index.js";
 import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
-import { firstSlotOf, SLOTS, slotOf } from "../../shared/codec/slots.js";
-import { errorText, hasReason, isOpError, OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { firstSlotOfRange, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
+import { errorText, hasErrorReason, isOpError, OpError } from "../../shared/errors.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
-  checkSupported,
+  checkCommandFeatureLevel,
   describeDefaultAfterCreation,
   describeDefaultAfterDeletion,
   findRetiringSplit,
@@ -21,8 +21,8 @@ import {
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
   keyspaceRestoreStateOf,
+  listOpenSplits,
   type MasterView,
-  openSplits,
   retiredShardsOf,
   type ShardDefaults,
   type ShardSpec,
@@ -32,15 +32,21 @@ import {
 import {
   explainGrowth,
   findUnrecordedSplitParent,
-  firstShardCount,
   forecastGrowth,
   forecastSpecChange,
+  initialShardCount,
   type PlanView,
 } from "../plan/index.js";
-import type { LeaderState } from "../views/leader-state.js";
-import { stateOfKeyspaceShard } from "../views/shard-views.js";
-import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, chooseReplicaHosts, evenVoteCountWarnings, withDefaults } from "./create-shards.js";
+import type { LeadingMasterState } from "../views/leader-state.js";
+import { keyspaceShardStateWithReason } from "../views/shard-views.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
+import {
+  checkNewShardName,
+  checkShardSpec,
+  chooseReplicaHosts,
+  evenVoteCountWarnings,
+  withShardDefaults,
+} from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 const SHARDS_DEFAULT = 16;
@@ -69,7 +75,7 @@ interface CreateRequest {
  */
 export async function createKeyspace(
   context: AdminContext,
-  leading: LeaderState,
+  leading: LeadingMasterState,
   settings: ReplicaSettings,
   request: CreateRequest,
 ) {
@@ -78,7 +84,7 @@ export async function createKeyspace(
   const spec = specOf(request, view.db, settings);
   if (isAuto) checkAuto(view.db, spec);
   const isChosen = isAuto && request.shardIds.length === 0;
-  const shardIds = shardIdsOf(isChosen ? { shards: firstShardCount(view, spec), shardIds: [] } : request);
+  const shardIds = shardIdsOf(isChosen ? { shards: initialShardCount(view, spec), shardIds: [] } : request);
   const known = view.db.keyspaces.has(spec.name);
   if (view.db.keyspaces.get(spec.name)?.isCopy === true) {
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
@@ -87,7 +93,7 @@ export async function createKeyspace(
   const plan = [...evenVoteCountWarnings(spec), ...describeDefaultAfterCreation(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
     const hostIds = chooseReplicaHosts(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
-    const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
+    const slots = `about ${Math.round(KEYSPACE_SLOT_COUNT / shardIds.length)} of ${KEYSPACE_SLOT_COUNT} slots each`;
     plan.unshift(
       `${pluralize(shardIds.length, "shard")} of app ${spec.app}, ${slots}; the first on ${hostIds.join(", ")}`,
     );
@@ -109,9 +115,9 @@ export async function createKeyspace(
 }
 
 function checkAuto(db: MasterView, { app }: ShardSpec): void {
-  checkSupported(db, "setWantedShards");
+  checkCommandFeatureLevel(db, "setWantedShards");
   if (builtinApps().some(({ name }) => name === app)) {
-    throw invalid(`shards is auto, but app ${app} has no objects, and only shards of objects can be split`);
+    throw invalidArgument(`shards is auto, but app ${app} has no objects, and only shards of objects can be split`);
   }
 }
 
@@ -121,13 +127,13 @@ function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSetting
   const { name, app, voters, nonVotings, witnesses, placement } = request;
   const defaulted = (request.defaulted ?? []).filter((field) => field !== "shards");
   const given = { voters, nonVotings, witnesses, placement, defaulted };
-  if (app === "") throw invalid("app is missing");
+  if (app === "") throw invalidArgument("app is missing");
   if (name === "" || name.length > NAME_MAX) {
-    throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+    throw invalidArgument(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
-  const spec = { name, app, ...withDefaults(given, db, db.keyspaces.get(name)?.spec), settings, region: "" };
-  checkSpec(spec);
-  checkNewName(name);
+  const spec = { name, app, ...withShardDefaults(given, db, db.keyspaces.get(name)?.spec), settings, region: "" };
+  checkShardSpec(spec);
+  checkNewShardName(name);
   return spec;
 }
 
@@ -140,7 +146,9 @@ function checkExisting(view: PlanView, request: CreateRequest): void {
   const split = request.shardIds.length === 0 ? undefined : findUnrecordedSplitParent(view, request.shardIds);
   if (split !== undefined) {
     const what = `shard ${split.child} comes from a split of shard ${split.parent}, which alone knows its slots`;
-    throw invalid(`${what}: name the shards with which the keyspace began, and the masters follow their splits`);
+    throw invalidArgument(
+      `${what}: name the shards with which the keyspace began, and the masters follow their splits`,
+    );
   }
   const { defaulted = [] } = request;
   const given = MEMBER_FIELDS.filter((field) => !defaulted.includes(field));
@@ -149,14 +157,16 @@ function checkExisting(view: PlanView, request: CreateRequest): void {
     const other = given.find((field) => spec !== undefined && String(spec[field]) !== String(request[field]));
     if (other === undefined) continue;
     const [wanted, has] = [request[other], spec?.[other]].map((value) => JSON.stringify(value));
-    throw invalid(`${other} is ${wanted}, but shard ${shardId} has ${has}: leave it out, or change the shard first`);
+    throw invalidArgument(
+      `${other} is ${wanted}, but shard ${shardId} has ${has}: leave it out, or change the shard first`,
+    );
   }
 }
 
 function shardIdsOf({ shards, shardIds }: Pick<CreateRequest, "shards" | "shardIds">): readonly number[] {
   if (shardIds.length > 0) {
     if (shards !== 0 && shards !== shardIds.length)
-      throw invalid(`shards is ${shards}, and ${shardIds.length} are named`);
+      throw invalidArgument(`shards is ${shards}, and ${shardIds.length} are named`);
     return shardIds;
   }
   const count = shards === 0 ? SHARDS_DEFAULT : shards;
@@ -165,18 +175,18 @@ function shardIdsOf({ shards, shardIds }: Pick<CreateRequest, "shards" | "shardI
 }
 
 function checkCount(count: number): void {
-  if (count > KEYSPACE_SHARDS_MAX) throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
+  if (count > KEYSPACE_SHARDS_MAX) throw invalidArgument(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
 }
 
 /** Lists all keyspaces, or only the named one. Throws DL_ERR_KEYSPACE_NOT_FOUND if the name is unknown. */
-export function listKeyspaces(leading: LeaderState, { name }: { readonly name: string }) {
+export function listKeyspaces(leading: LeadingMasterState, { name }: { readonly name: string }) {
   const { keyspaces } = leading.view.db;
   const records = name === "" ? [...keyspaces.values()] : [keyspaceOf(leading, name)];
   const byName = (a: KeyspaceRecord, b: KeyspaceRecord): number => (a.name < b.name ? -1 : 1);
   return { keyspaces: records.sort(byName).map((record) => shown(leading, record)) };
 }
 
-interface ChangeRequest extends Audit, ShardDefaults {
+interface ChangeRequest extends AuditFields, ShardDefaults {
   readonly name: string;
   readonly fields: readonly string[];
   readonly dryRun: boolean;
@@ -197,7 +207,7 @@ const OBJECTIONS_SHOWN = 3;
  */
 export async function changeKeyspace(
   { env, master, view }: AdminContext,
-  leading: LeaderState,
+  leading: LeadingMasterState,
   request: ChangeRequest,
 ) {
   const record = keyspaceOf(leading, request.name);
@@ -219,16 +229,26 @@ function changeOfShards(view: PlanView, record: KeyspaceRecord, request: ChangeR
   const wanted = shards === 0 ? "auto" : shards;
   checkCount(shards);
   if (wanted !== "auto" && wanted < record.ranges.length) {
-    throw invalid(`shards is ${wanted}, but keyspace ${name} has ${record.ranges.length}, and shards cannot be merged`);
+    throw invalidArgument(
+      `shards is ${wanted}, but keyspace ${name} has ${record.ranges.length}, and shards cannot be merged`,
+    );
   }
   if (wanted === "auto" && allowsPause) {
-    throw invalid("auto never accepts a long pause: split a large shard with drumline shard split --allow-pause");
+    throw invalidArgument(
+      "auto never accepts a long pause: split a large shard with drumline shard split --allow-pause",
+    );
   }
   const { obstacle, lines, against } = forecastGrowth(view, record, wanted);
   if (obstacle !== undefined) throw new OpError(obstacle.code, obstacle.text);
   const isRefused = against !== "" && !allowsPause;
   if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
-  const command = { kind: "setWantedShards", keyspace: name, wanted, allowsPause, reason: auditText(request) } as const;
+  const command = {
+    kind: "setWantedShards",
+    keyspace: name,
+    wanted,
+    allowsPause,
+    reason: formatAuditReason(request),
+  } as const;
   return { plan: isRefused ? [...lines, `refused: ${against}`] : lines, command };
 }
 
@@ -240,11 +260,11 @@ function changeOfMembers(
 ) {
   const { name, dryRun, force } = request;
   const spec = { ...record.spec, ...members };
-  checkSpec(spec);
+  checkShardSpec(spec);
   const lines: string[] = [];
   const objections: string[] = [];
   for (const shard of record.ranges.flatMap(({ shardId }) => view.db.shards.get(shardId) ?? [])) {
-    checkSpec({ ...shard.spec, ...members });
+    checkShardSpec({ ...shard.spec, ...members });
     const forecast = forecastSpecChange(view, shard, { ...shard.spec, ...members });
     lines.push(`shard ${shard.shardId}: ${forecast.lines.join("; ")}`);
     if (forecast.against !== "") objections.push(`shard ${shard.shardId}: ${forecast.against}`);
@@ -255,7 +275,7 @@ function changeOfMembers(
   const risk = against === "" ? [] : [`${force ? "forced despite this risk" : "refused"}: ${against}`];
   const what = Object.entries(members).map(([field, value]) => `${field} ${JSON.stringify(value)}`);
   const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...evenVoteCountWarnings(spec)];
-  const reason = `${what.join(", ")}: ${auditText(request)}`;
+  const reason = `${what.join(", ")}: ${formatAuditReason(request)}`;
   return { plan, command: { kind: "changeKeyspace", keyspace: name, members, reason } as const };
 }
 
@@ -263,20 +283,24 @@ function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   const { fields } = request;
   const expected = `expected some of ${MEMBER_FIELDS.join(", ")}, shards`;
   const unknown = fields.find((field) => field !== "shards" && !MEMBER_FIELDS.some((known) => known === field));
-  if (unknown !== undefined) throw invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
-  if (fields.length === 0) throw invalid(`no change was specified, ${expected}`);
+  if (unknown !== undefined) throw invalidArgument(`field ${JSON.stringify(unknown)}, ${expected}`);
+  if (fields.length === 0) throw invalidArgument(`no change was specified, ${expected}`);
   const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }
 
-interface DeleteRequest extends Audit {
+interface DeleteRequest extends AuditFields {
   readonly name: string;
   readonly deleteShards: boolean;
   readonly dryRun: boolean;
 }
 
 /** Deletes a keyspace, and its shards if `deleteShards` is set. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
-export async function deleteKeyspace({ env, master }: AdminContext, leading: LeaderState, request: DeleteRequest) {
+export async function deleteKeyspace(
+  { env, master }: AdminContext,
+  leading: LeadingMasterState,
+  request: DeleteRequest,
+) {
   const { name, deleteShards: deletesShards, dryRun } = request;
   const { ranges } = keyspaceOf(leading, name);
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
@@ -285,7 +309,7 @@ export async function deleteKeyspace({ env, master }: AdminContext, leading: Lea
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
   plan.push(...describeDefaultAfterDeletion(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   await master.store.commit({ kind: "deleteKeyspace", keyspace: name, deletesShards, reason, atMs: env.wallClockMs() });
   master.loop.poke();
   return { deleted: true, plan };
@@ -309,18 +333,18 @@ export function checkNotInKeyspace(db: MasterView, shardId: number, isUnavailabl
   throw new OpError("DL_ERR_REJECTED", `${what}: delete the keyspace with its shards instead`);
 }
 
-function keyspaceOf({ view }: LeaderState, name: string): KeyspaceRecord {
+function keyspaceOf({ view }: LeadingMasterState, name: string): KeyspaceRecord {
   const record = view.db.keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   return record;
 }
 
-function shown(leading: LeaderState, record: KeyspaceRecord) {
+function shown(leading: LeadingMasterState, record: KeyspaceRecord) {
   const { name, spec, createdAtMs } = record;
   const { app, voters, nonVotings, witnesses, placement } = spec;
   const copy = keyspaceRestoreStateOf(record, leading.view.db.shards);
   const shards = slotRangesOfKeyspace(record).map(([shardId, { firstSlot, lastSlot }]) => {
-    return { firstSlot, lastSlot, shardId, ...stateOfKeyspaceShard(leading, shardId) };
+    return { firstSlot, lastSlot, shardId, ...keyspaceShardStateWithReason(leading, shardId) };
   });
   const members = { voters, nonVotings, witnesses, placement: [...placement] };
   return { name, app, ...members, shards, createdAtMs, copy, ...growthShown(leading.view, record) };
@@ -332,7 +356,7 @@ function growthShown(view: PlanView, record: KeyspaceRecord) {
     wantedShards: wanted === "auto" ? 0 : wanted,
     autoShards: wanted === "auto",
     retiredShardIds: retiredShardsOf(view.db, record.name),
-    splitOperationId: openSplits(view.db).find(({ keyspace }) => keyspace === record.name)?.splitId ?? 0,
+    splitOperationId: listOpenSplits(view.db).find(({ keyspace }) => keyspace === record.name)?.splitId ?? 0,
     failedSplits: failures,
     growth: explainGrowth(view, record),
   };
@@ -359,17 +383,17 @@ async function checkExistingRanges(
     try {
       keys = await master.backups.someKeys(shardId);
     } catch (error) {
-      if (hasReason(error, "wasSplit")) throw invalid(`shard ${shardId} was split, and has no objects`);
+      if (hasErrorReason(error, "wasSplit")) throw invalidArgument(`shard ${shardId} was split, and has no objects`);
       if (isOpError(error) && error.code === "DL_ERR_INVALID_OPERATION") return [];
       return [`warning: it is not checked that the objects of shard ${shardId} lie in its range: ${errorText(error)}`];
     }
-    const [first, end] = [firstSlotOf(at, shardIds.length), firstSlotOf(at + 1, shardIds.length)];
-    const stray = keys.find((key) => slotOf(key) < first || slotOf(key) >= end);
+    const [first, end] = [firstSlotOfRange(at, shardIds.length), firstSlotOfRange(at + 1, shardIds.length)];
+    const stray = keys.find((key) => hashKeyToSlot(key) < first || hashKeyToSlot(key) >= end);
     if (stray === undefined) return [];
-    const what = `shard ${shardId} would get slots ${first} to ${end - 1}, but has an object in slot ${slotOf(stray)}`;
+    const what = `shard ${shardId} would get slots ${first} to ${end - 1}, but has an object in slot ${hashKeyToSlot(stray)}`;
     const advice =
       "if their keyspace was split, restore it from a backup with restore --keyspace <name> --as <new name>";
-    throw invalid(`${what}: name all shards in the order of their slots; ${advice}`);
+    throw invalidArgument(`${what}: name all shards in the order of their slots; ${advice}`);
   };
   return (await Promise.all(shardIds.map(check))).flat();
 }

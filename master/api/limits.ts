@@ -1,10 +1,10 @@
 /** Operator command that changes the limits on concurrent work. The masters keep running during the change. */
 
-import { invalid } from "../../shared/input/arguments.js";
-import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/input/bandwidth.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
+import { BANDWIDTH_MAX_BYTES_PER_SECOND, BANDWIDTH_MIN_BYTES_PER_SECOND } from "../../shared/input/bandwidth.js";
 import { bytesText } from "../../shared/text/size-text.js";
-import { DEFAULT_LIMITS, type MasterLimits } from "../db/index.js";
-import { type Audit, auditText } from "./audit.js";
+import { DEFAULT_MASTER_LIMITS, type MasterLimits } from "../db/index.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 const LIMIT_MAX = 10_000;
@@ -17,7 +17,7 @@ interface WireLimits {
   readonly snapshotBytesPerSecond?: number | null;
 }
 
-interface LimitsRequest extends Audit {
+interface LimitsRequest extends AuditFields {
   readonly limits?: WireLimits | null;
   readonly reset: boolean;
   readonly dryRun: boolean;
@@ -29,12 +29,12 @@ interface LimitsRequest extends Audit {
  * feature level is too low for that limit.
  */
 export async function setLimits({ env, master, view }: AdminContext, request: LimitsRequest) {
-  const why = auditText(request);
+  const why = formatAuditReason(request);
   const before = view.db.limits;
-  const others = request.reset ? DEFAULT_LIMITS : before;
+  const others = request.reset ? DEFAULT_MASTER_LIMITS : before;
   const given = (name: keyof WireLimits, other: number): number => {
     const value = request.limits?.[name] ?? 0;
-    if (value > LIMIT_MAX) throw invalid(`${name} is ${value}, expected 1 to ${LIMIT_MAX}`);
+    if (value > LIMIT_MAX) throw invalidArgument(`${name} is ${value}, expected 1 to ${LIMIT_MAX}`);
     return value === 0 ? other : value;
   };
   const limits: MasterLimits = {
@@ -44,8 +44,10 @@ export async function setLimits({ env, master, view }: AdminContext, request: Li
     requestsPerHostMax: given("requestsPerHost", others.requestsPerHostMax),
   };
   const rate = request.limits?.snapshotBytesPerSecond || (request.reset ? 0 : view.db.snapshotRate);
-  if (rate !== 0 && (rate < BANDWIDTH_MIN || rate > BANDWIDTH_MAX)) {
-    throw invalid(`snapshotBytesPerSecond is ${rate}, expected ${BANDWIDTH_MIN} to ${BANDWIDTH_MAX}`);
+  if (rate !== 0 && (rate < BANDWIDTH_MIN_BYTES_PER_SECOND || rate > BANDWIDTH_MAX_BYTES_PER_SECOND)) {
+    throw invalidArgument(
+      `snapshotBytesPerSecond is ${rate}, expected ${BANDWIDTH_MIN_BYTES_PER_SECOND} to ${BANDWIDTH_MAX_BYTES_PER_SECOND}`,
+    );
   }
   const shown = toWire(limits);
   const isNewRate = rate !== view.db.snapshotRate;

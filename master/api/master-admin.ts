@@ -1,11 +1,11 @@
 /** Operator commands that add or remove a master. */
 import { checkAddress } from "../../nodehost/index.js";
-import { invalid } from "../../shared/input/arguments.js";
-import { addMaster, planAdd, planRemove, removeMaster } from "../members/index.js";
-import { type Audit, auditText } from "./audit.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
+import { addMaster, planAddMaster, planRemoveMaster, removeMaster } from "../members/index.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface ChangeRequest extends Audit {
+interface ChangeRequest extends AuditFields {
   readonly action: string;
   readonly raftAddress: string;
   readonly dryRun: boolean;
@@ -18,13 +18,13 @@ interface ChangeRequest extends Audit {
 export async function changeMasters({ env, master }: AdminContext, request: ChangeRequest) {
   const { action, raftAddress, dryRun } = request;
   if (action !== "add" && action !== "remove")
-    throw invalid(`action is ${JSON.stringify(action)}, expected add or remove`);
+    throw invalidArgument(`action is ${JSON.stringify(action)}, expected add or remove`);
   checkAddress("raft_address", raftAddress);
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const { store } = master;
   const adds = action === "add";
   if (dryRun) {
-    const { replicaId, plan } = adds ? planAdd(store, raftAddress) : planRemove(store, raftAddress);
+    const { replicaId, plan } = adds ? planAddMaster(store, raftAddress) : planRemoveMaster(store, raftAddress);
     return { replicaId, changed: false, plan: [...plan] };
   }
   const { replicaId, needed, plan } = await (adds ? addMaster : removeMaster)(store, raftAddress);

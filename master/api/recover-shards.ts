@@ -7,23 +7,23 @@
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { ShardLoss } from "../plan/index.js";
+import type { QuorumLossAssessment } from "../plan/index.js";
 import {
-  assessShardLossById,
+  assessQuorumLossById,
   hasMoreCompleteLog,
   type Plan,
   type PlanView,
   type RecoveryRefusal,
   type ShardStatus,
-  type Survivor,
+  type SurvivingMember,
   silentMemberHosts,
 } from "../plan/index.js";
-import { ROLES } from "../views/shard-views.js";
+import { PROTO_ROLE_VALUES } from "../views/shard-views.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
-import { type Audit, auditText } from "./audit.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 import { describeMessageRisks } from "./message-lines.js";
 
@@ -41,7 +41,7 @@ interface Choice {
   readonly replicaId?: ReplicaId | null;
 }
 
-interface RecoverRequest extends Audit {
+interface RecoverRequest extends AuditFields {
   readonly shards: readonly Choice[];
   readonly giveUp: readonly HostId[];
   readonly planHash: string;
@@ -82,7 +82,7 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
     const what = `the plan has changed: its hash was ${JSON.stringify(request.planHash.slice(0, 64))}, and is now ${planHash}`;
     throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
   }
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
   const newer = recoveries.filter(({ loss }) => view.db.shards.get(loss.shardId)?.confirmed !== loss.membership);
   const confirmed = newer.map(({ loss: { shardId, membership } }) => ({ shardId, membership }));
@@ -100,9 +100,10 @@ export async function recoverShards(context: AdminContext, plan: Plan, request: 
 }
 
 function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaId> {
-  if (choices.length > SHARDS_MAX) throw invalid(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
+  if (choices.length > SHARDS_MAX)
+    throw invalidArgument(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
   const named = new Map(choices.map((c) => [c.shardId ?? 0, c.replicaId ?? 0]));
-  if (named.size !== choices.length) throw invalid("a shard is named twice");
+  if (named.size !== choices.length) throw invalidArgument("a shard is named twice");
   return named;
 }
 
@@ -124,11 +125,13 @@ function chosen(view: PlanView, named: ReadonlyMap<ShardId, ReplicaId>, givenUp:
   });
 }
 
-function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): Survivor {
+function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): SurvivingMember {
   const survivor = loss.survivors.find((s) => s.replicaId === replicaId);
   if (survivor === undefined) {
     const ids = loss.survivors.map((s) => s.replicaId).join(", ");
-    throw invalid(`replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`);
+    throw invalidArgument(
+      `replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`,
+    );
   }
   if (!hasMoreCompleteLog(best, survivor)) return survivor;
   const [mine, more] = [survivor, best].map((s) => `index ${s.logEnd.index}, term ${s.logEnd.term}`);
@@ -161,7 +164,7 @@ function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostI
     const text = `operation ${open.operationId} is already recovering shard ${shardId}`;
     return { code: "DL_ERR_OPERATION_OPEN", text, over: false };
   }
-  const loss = assessShardLossById(view, shardId, givenUp);
+  const loss = assessQuorumLossById(view, shardId, givenUp);
   if ("code" in loss) return loss.code === "DL_ERR_UNSAFE" ? { ...loss, text: `${loss.text}; ${OVERRIDE}` } : loss;
   const [survivor] = loss.survivors;
   if (survivor === undefined) throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has a loss without survivors`);
@@ -198,7 +201,7 @@ function toWire({ loss, survivor }: Recovery, operationId: number) {
   const survivors = loss.survivors.map((s) => ({
     replicaId: s.replicaId,
     hostId: s.hostId,
-    role: ROLES[s.role],
+    role: PROTO_ROLE_VALUES[s.role],
     lastIndex: s.logEnd.index,
     lastTerm: s.logEnd.term,
     applied: s.applied,
@@ -206,7 +209,7 @@ function toWire({ loss, survivor }: Recovery, operationId: number) {
   const lost = loss.lost.map((m) => ({
     replicaId: m.replicaId,
     hostId: m.hostId,
-    role: ROLES[m.role],
+    role: PROTO_ROLE_VALUES[m.role],
     why: m.why,
   }));
   const known = { shardId, name, lineage, configChangeIndex, mayLose, knownLost };
@@ -215,8 +218,8 @@ function toWire({ loss, survivor }: Recovery, operationId: number) {
 
 /** A shard that has lost its quorum, and the surviving replica from which it is recovered. */
 interface Recovery {
-  readonly loss: ShardLoss;
-  readonly survivor: Survivor;
+  readonly loss: QuorumLossAssessment;
+  readonly survivor: SurvivingMember;
 }
 
 /**

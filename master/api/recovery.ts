@@ -9,9 +9,9 @@ import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { HostRecord, ShardToAdopt } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
-import { waitsText } from "../plan/index.js";
-import { buildAdoptEntry, membersText } from "./adopt-shard.js";
-import { type Audit, auditText } from "./audit.js";
+import { describeWaitReasons } from "../plan/index.js";
+import { buildShardToAdopt, formatMembers } from "./adopt-shard.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
@@ -23,7 +23,7 @@ const IDS_LEFT_OUT = 1_000_000;
 const LINES_MAX = 100;
 const ADOPT_BATCH = 256;
 
-interface ConfirmRequest extends Audit {
+interface ConfirmRequest extends AuditFields {
   readonly deploymentId: number;
   readonly lineage: number;
   readonly dryRun: boolean;
@@ -63,9 +63,9 @@ export async function confirmRecovery(context: AdminContext, settings: ReplicaSe
     );
   }
   if (!view.detector.mayPlan) {
-    throw new OpError("DL_ERR_REJECTED", `still waiting for reports: ${waitsText(view.detector.reasons)}`);
+    throw new OpError("DL_ERR_REJECTED", `still waiting for reports: ${describeWaitReasons(view.detector.reasons)}`);
   }
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const atMs = env.wallClockMs();
   const heard = Math.max(0, ...unknownIds(view));
   const known = Math.max(heard, view.db.nextShardId - 1);
@@ -92,7 +92,7 @@ function linesOf(view: PlanView, adopted: readonly ShardToAdopt[]): string[] {
     ),
     ...nowhere.map((s) => `shard ${s.shardId} is on no reachable host: deleted after the backup, or lost`),
     ...adopted.map(
-      (a) => `shard ${a.shardId} (${a.spec.app}) is not known: taken over with ${membersText(a.membership)}`,
+      (a) => `shard ${a.shardId} (${a.spec.app}) is not known: taken over with ${formatMembers(a.membership)}`,
     ),
     ...idle(view, adopted).map(
       (id) => `shard ${id} is not known and runs nowhere: left alone, its id is not used again`,
@@ -116,6 +116,6 @@ function idle(view: PlanView, adopted: readonly ShardToAdopt[]): ShardId[] {
 }
 
 function unknownShards(view: PlanView, settings: ReplicaSettings): ShardToAdopt[] {
-  const entries = [...unknownIds(view)].flatMap((shardId) => buildAdoptEntry(view, shardId, settings) ?? []);
+  const entries = [...unknownIds(view)].flatMap((shardId) => buildShardToAdopt(view, shardId, settings) ?? []);
   return entries.sort((a, b) => a.shardId - b.shardId);
 }

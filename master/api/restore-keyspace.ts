@@ -6,31 +6,31 @@
  */
 
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   areValidRangeStarts,
-  checkSupported,
+  checkCommandFeatureLevel,
+  clientKeyForRestore,
   describeDefaultAfterCreation,
   isRestoring,
   KEYSPACE_SHARDS_MAX,
   keyspaceRestoreStateOf,
   type MasterView,
   type ReplicaLocation,
-  restoreClientKey,
   type ShardDefaults,
   type ShardRecord,
   type ShardSpec,
 } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { LeaderState } from "../views/leader-state.js";
-import { stateOfKeyspaceShard } from "../views/shard-views.js";
-import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, chooseReplicaHosts } from "./create-shards.js";
+import type { LeadingMasterState } from "../views/leader-state.js";
+import { keyspaceShardStateWithReason } from "../views/shard-views.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
+import { checkNewShardName, checkShardSpec, chooseReplicaHosts } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
 /**
@@ -40,7 +40,7 @@ import type { AdminContext } from "./host-admin.js";
 const NAME_MAX = 120;
 const SOURCE_MAX = 256;
 
-interface CopyRequest extends Audit, ShardDefaults {
+interface CopyRequest extends AuditFields, ShardDefaults {
   readonly name: string;
   readonly source: string;
   readonly app: string;
@@ -59,21 +59,21 @@ interface CopyRequest extends Audit, ShardDefaults {
  * DL_ERR_SHARD_EXISTS. It can also reject with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or
  * DL_ERR_VERSION.
  */
-export async function restoreCopy(
+export async function restoreAsNewKeyspaceOrShard(
   context: AdminContext,
-  leading: LeaderState,
+  leading: LeadingMasterState,
   settings: ReplicaSettings,
   r: CopyRequest,
 ) {
   const { env, master, view } = context;
   const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region } = r;
   const spec = { name, app, voters, nonVotings, witnesses, placement, settings, region };
-  checkSupported(view.db, "createCopy");
+  checkCommandFeatureLevel(view.db, "createCopy");
   checkName(name);
-  checkSpec(spec);
+  checkShardSpec(spec);
   const { count, bounds } = rangesOf(view.db, r);
-  if (source === "" || source.length > SOURCE_MAX) throw invalid(`source needs 1 to ${SOURCE_MAX} characters`);
-  const reason = auditText(r);
+  if (source === "" || source.length > SOURCE_MAX) throw invalidArgument(`source needs 1 to ${SOURCE_MAX} characters`);
+  const reason = formatAuditReason(r);
   const atMs = env.wallClockMs();
   const known = shardsNamed(view.db, r);
   checkOwn(known, r);
@@ -99,20 +99,20 @@ export async function restoreCopy(
 function rangesOf(db: MasterView, { shards, firstSlots, isKeyspace }: CopyRequest) {
   const count = firstSlots.length || shards;
   if (count < 1 || count > KEYSPACE_SHARDS_MAX)
-    throw invalid(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
+    throw invalidArgument(`shards is ${count}, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   if (firstSlots.length === 0) return { count, bounds: {} };
   if (shards !== 0 || !isKeyspace || !areValidRangeStarts(firstSlots))
-    throw invalid("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
-  checkSupported(db, "beginSplit");
+    throw invalidArgument("a keyspace's first slots must ascend from 0, and cannot be combined with a shard count");
+  checkCommandFeatureLevel(db, "beginSplit");
   return { count, bounds: { firstSlots } };
 }
 
 function checkName(name: string): void {
   if (name === "" || name.length > NAME_MAX) {
-    throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+    throw invalidArgument(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
-  checkSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
-  checkNewName(name);
+  checkShardSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
+  checkNewShardName(name);
 }
 
 function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRecord[] {
@@ -125,7 +125,8 @@ function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRe
 function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
   if (first === undefined) return;
   if (!isRestoring(first)) throw taken(request, "");
-  const isSame = first.clientKey === restoreClientKey(request.source, first.shardId) && first.spec.app === request.app;
+  const isSame =
+    first.clientKey === clientKeyForRestore(request.source, first.shardId) && first.spec.app === request.app;
   if (!isSame || first.spec.voters !== request.voters)
     throw taken(request, " as the unfinished copy of another restore");
 }
@@ -181,17 +182,18 @@ function* firstPlaces(
  * Returns the progress of one restored shard. The shard is complete only when it has all its voters, because until then
  * the loss of one host could lose acknowledged writes.
  */
-function shown(db: MasterView, leading: LeaderState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
+function shown(db: MasterView, leading: LeadingMasterState, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
   const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
   const voters = confirmed?.voters.size ?? 0;
-  const why = voters === 0 ? "its first replica does not lead yet" : stateOfKeyspaceShard(leading, shardId).reason;
+  const why =
+    voters === 0 ? "its first replica does not lead yet" : keyspaceShardStateWithReason(leading, shardId).reason;
   const waiting =
     voters >= spec.voters ? "" : `${voters} of ${pluralize(spec.voters, "voter")}${why === "" ? "" : `: ${why}`}`;
   const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
   return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
 }
 
-interface ResumeRequest extends Audit {
+interface ResumeRequest extends AuditFields {
   readonly name: string;
   /** The name under which the restored keyspace becomes an ordinary keyspace. If "", the keyspace is only resumed. */
   readonly promoteAs: string;
@@ -202,7 +204,7 @@ interface ResumeRequest extends Audit {
  * A restored keyspace starts paused. Resumes its alarms and messages, and optionally promotes it to an ordinary
  * keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard.
  */
-export async function resumeCopy({ env, master, view }: AdminContext, request: ResumeRequest) {
+export async function resumeRestoredKeyspace({ env, master, view }: AdminContext, request: ResumeRequest) {
   const { name, promoteAs } = request;
   const { keyspaces, shards } = view.db;
   const record = keyspaces.get(name);
@@ -211,9 +213,9 @@ export async function resumeCopy({ env, master, view }: AdminContext, request: R
   // An ordinary keyspace cannot be promoted. It may be resumed, however, because `keyspace create --existing` can build
   // an ordinary keyspace from restored shards whose alarms and messages are still paused.
   if (state === "" && promoteAs !== "")
-    throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
+    throw invalidArgument(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   const plan = [
     `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
     REPEATED_EFFECT_IDS_WARNING,

@@ -8,18 +8,18 @@ import { uploadPlaceholderPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../shared/objects/message.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkNotSplitSince, readManifest } from "../backup/index.js";
-import { checkSupported, findRetiringSplit, type MasterView } from "../db/index.js";
+import { checkCommandFeatureLevel, findRetiringSplit, type MasterView } from "../db/index.js";
 import { EXPORT_DIRECTORY_PATTERN, type Plan, planRestore, type RestorePlan } from "../plan/index.js";
 import { probeSilentMemberHosts } from "./ask-silent.js";
-import { type Audit, auditText } from "./audit.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 import { describeMessageRisks } from "./message-lines.js";
 
-interface RestoreRequest extends Audit {
+interface RestoreRequest extends AuditFields {
   readonly directory: string;
   readonly shardIds: readonly ShardId[];
   readonly dryRun: boolean;
@@ -52,11 +52,13 @@ export async function restoreShards(context: AdminContext, plan: Plan, request: 
   const { env, master } = context;
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
-  if (isUploaded) checkSupported(context.view.db, "createCopy");
+  if (isUploaded) checkCommandFeatureLevel(context.view.db, "createCopy");
   else if (!EXPORT_DIRECTORY_PATTERN.test(path.join(directory, "shard-1"))) {
-    throw invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`);
+    throw invalidArgument(
+      `directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without spaces`,
+    );
   }
-  const why = auditText(request);
+  const why = formatAuditReason(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
   const view = await probeSilentMemberHosts(context, shardIds.length > 0 ? shardIds : lost);
   const manifest = isUploaded ? undefined : await readManifest(createRealFiles(), directory);
@@ -109,7 +111,7 @@ function childrenIn(db: MasterView): Map<ShardId, ShardId[]> {
 
 function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {
   if (upload === undefined || !(dryRun || upload.hostId))
-    throw invalid(`directory is missing, and shard ${shardId} is not uploaded`);
+    throw invalidArgument(`directory is missing, and shard ${shardId} is not uploaded`);
   return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0 };
 }
 
@@ -124,7 +126,7 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
     exportedAtMs,
     shardId: found,
   } = await importSnapshot({ from, dataDir, replicaId, members, dryRun: true });
-  if (found !== shardId) throw invalid(`${from} is an export of shard ${found}`);
+  if (found !== shardId) throw invalidArgument(`${from} is an export of shard ${found}`);
   return { index, exportedAtMs, highest };
 }
 

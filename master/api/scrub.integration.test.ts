@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, it } from "node:test";
-import { encodeKvCommand, kvApp, kvBytes } from "../../nodehost/apps/index.js";
-import { EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
+import { encodeKvCommand, encodeKvText, kvApp } from "../../nodehost/apps/index.js";
+import { EXPORT_SNAPSHOT_FILE } from "../../nodehost/backups.js";
 import type { App, ConcurrentStateMachine } from "../../nodehost/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
 
-const WRONG = encodeKvCommand({ op: "put", key: kvBytes("key"), value: kvBytes("a flipped bit") });
+const WRONG = encodeKvCommand({ op: "put", key: encodeKvText("key"), value: encodeKvText("a flipped bit") });
 
 /** The app kv, but it stores a wrong value while `lies` returns true. */
 function lyingKv(lies: () => boolean): App {
@@ -77,7 +77,7 @@ describe("consistency scrub", () => {
     assert.deepEqual(more, []);
     const kept = /their data is kept on master \S+ in (.+?); /.exec(replaced)?.[1] ?? assert.fail(replaced);
     assert.deepEqual(readdirSync(kept).sort(), ["backup.json", "shard-0", "shard-1"]);
-    assert.ok(readFileSync(join(kept, "shard-1", EXPORTED_SNAPSHOT)).includes("a flipped bit"));
+    assert.ok(readFileSync(join(kept, "shard-1", EXPORT_SNAPSHOT_FILE)).includes("a flipped bit"));
     await assert.rejects(scrubbed([77]), codeIs("DL_ERR_SHARD_NOT_FOUND"));
     await d.call(MASTER_SERVICE.releaseQuarantine, { shardId: 1, by: "test" });
     await assert.rejects(d.call(MASTER_SERVICE.releaseQuarantine, { shardId: 1 }), codeIs("DL_ERR_REJECTED"));

@@ -4,21 +4,26 @@
  */
 
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import { checkNotHalfReplaced, forecastSpecChange, requestLeader, requestMove } from "../plan/index.js";
-import type { LeaderState } from "../views/leader-state.js";
+import {
+  checkOperationCancelable,
+  forecastSpecChange,
+  prepareReplicaMove,
+  validateLeaderTransfer,
+} from "../plan/index.js";
+import type { LeadingMasterState } from "../views/leader-state.js";
 import { shardDetails } from "../views/shard-views.js";
-import { type Audit, auditText } from "./audit.js";
-import { checkNewName, checkSpec, evenVoteCountWarnings } from "./create-shards.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
+import { checkNewShardName, checkShardSpec, evenVoteCountWarnings } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 import { checkNotInKeyspace } from "./keyspaces.js";
 
 const HOLD_MAX_MS = 30 * 24 * 3_600_000;
 
-interface CancelRequest extends Audit {
+interface CancelRequest extends AuditFields {
   readonly operationId: number;
   readonly holdMs: number;
 }
@@ -32,20 +37,20 @@ export async function cancelOperation({ env, master, view }: AdminContext, reque
   const ended = view.db.history.find((o) => o.operationId === operationId);
   if (ended !== undefined) return { canceled: false, reason: `it has already ended: ${ended.state}: ${ended.note}` };
   checkHold("hold_ms", holdMs);
-  checkNotHalfReplaced(view.db, operationId);
+  checkOperationCancelable(view.db, operationId);
   const atMs = env.wallClockMs();
   const holdUntilMs = holdMs === 0 ? 0 : Math.round(atMs + holdMs);
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   await master.store.commit({ kind: "cancelOperation", operationId, holdUntilMs, reason, atMs });
   master.loop.poke();
   return { canceled: true, reason: "" };
 }
 
 function checkHold(name: string, ms: number): void {
-  if (ms > HOLD_MAX_MS) throw invalid(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
+  if (ms > HOLD_MAX_MS) throw invalidArgument(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
 }
 
-interface HoldRequest extends Audit {
+interface HoldRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly durationMs: number;
 }
@@ -56,24 +61,24 @@ export async function holdShard({ env, master }: AdminContext, request: HoldRequ
   checkHold("duration_ms", durationMs);
   const atMs = env.wallClockMs();
   const untilMs = durationMs === 0 ? 0 : Math.round(atMs + durationMs);
-  await master.store.commit({ kind: "holdShard", shardId, untilMs, reason: auditText(request), atMs });
+  await master.store.commit({ kind: "holdShard", shardId, untilMs, reason: formatAuditReason(request), atMs });
   master.loop.poke();
   return { holdUntilMs: untilMs };
 }
 
 /** Pauses or resumes the scheduler. */
-export async function setScheduler(
+export async function pauseOrResumeScheduler(
   { env, master }: AdminContext,
-  request: Audit & { readonly paused: boolean },
+  request: AuditFields & { readonly paused: boolean },
 ): Promise<{ paused: boolean }> {
   const { paused } = request;
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   await master.store.commit({ kind: "setScheduler", paused, reason, atMs: env.wallClockMs() });
   master.loop.poke();
   return { paused };
 }
 
-interface DeleteRequest extends Audit {
+interface DeleteRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly dryRun: boolean;
 }
@@ -89,7 +94,7 @@ export async function deleteShard({ env, master, view }: AdminContext, request: 
   const reported = view.reports.replicasOf(shardId).map(({ replicaId, hostId }) => [replicaId, hostId] as const);
   const plan = [...new Set([...members, ...reported].map(stopText))];
   if (dryRun) return { deleted: false, plan };
-  const reason = auditText(request);
+  const reason = formatAuditReason(request);
   await master.store.commit({ kind: "tombstoneShard", shardId, reason, atMs: env.wallClockMs() });
   master.loop.poke();
   return { deleted: true, plan };
@@ -99,7 +104,7 @@ function stopText([replicaId, hostId]: readonly [ReplicaId, HostId]): string {
   return `replica ${replicaId} on ${hostId} stops; its data is removed after a hold`;
 }
 
-interface UpdateRequest extends Audit {
+interface UpdateRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly fields: readonly string[];
   readonly name: string;
@@ -120,7 +125,7 @@ const FIELDS: ReadonlySet<string> = new Set(["name", "voters", "nonVotings", "wi
  * DL_ERR_UNSAFE if there are not enough hosts (unless forced), and with DL_ERR_CHANGED_MEANWHILE if the shard is not at
  * the given revision.
  */
-export async function updateShard(context: AdminContext, { plan }: LeaderState, request: UpdateRequest) {
+export async function updateShard(context: AdminContext, { plan }: LeadingMasterState, request: UpdateRequest) {
   const { env, master, view } = context;
   const { shardId } = request;
   const shard = view.db.shards.get(shardId);
@@ -132,8 +137,8 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
     throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
   }
   const spec = changedSpec(shard, request);
-  checkSpec(spec);
-  if (spec.name !== shard.spec.name) checkNewName(spec.name);
+  checkShardSpec(spec);
+  if (spec.name !== shard.spec.name) checkNewShardName(spec.name);
   const { lines, against } = forecastSpecChange(view, shard, spec);
   const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
   const advice = isResized ? evenVoteCountWarnings(spec) : [];
@@ -142,7 +147,7 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
     against === "" ? lines : [...lines, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
-    const reason = `${lines.join("; ")}: ${auditText(request)}`;
+    const reason = `${lines.join("; ")}: ${formatAuditReason(request)}`;
     // The command carries a revision even if the caller gave none. Without a revision, the command could revert a
     // change that was committed after `view` was taken.
     const revision = request.revision === 0 ? shard.specRevision : request.revision;
@@ -155,9 +160,10 @@ export async function updateShard(context: AdminContext, { plan }: LeaderState, 
 function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
   const { fields } = request;
   for (const field of fields) {
-    if (!FIELDS.has(field)) throw invalid(`field ${JSON.stringify(field)}, expected some of ${[...FIELDS].join(", ")}`);
+    if (!FIELDS.has(field))
+      throw invalidArgument(`field ${JSON.stringify(field)}, expected some of ${[...FIELDS].join(", ")}`);
   }
-  if (fields.length === 0) throw invalid(`no fields are named, expected some of ${[...FIELDS].join(", ")}`);
+  if (fields.length === 0) throw invalidArgument(`no fields are named, expected some of ${[...FIELDS].join(", ")}`);
   const has = (field: string): boolean => fields.includes(field);
   return {
     ...spec,
@@ -169,7 +175,7 @@ function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
   };
 }
 
-interface MoveRequest extends Audit {
+interface MoveRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly fromHostId: HostId;
   readonly toHostId: HostId;
@@ -178,12 +184,12 @@ interface MoveRequest extends Audit {
 }
 
 /**
- * Starts an operation that moves a replica to another host. Rejects with the errors of `requestMove`, and with
+ * Starts an operation that moves a replica to another host. Rejects with the errors of `prepareReplicaMove`, and with
  * DL_ERR_UNSAFE if the move makes the placement worse and is not forced.
  */
 export async function moveReplica({ master, view }: AdminContext, request: MoveRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
-  const accepted = requestMove(view, { shardId, from, to, why: auditText(request) });
+  const accepted = prepareReplicaMove(view, { shardId, from, to, why: formatAuditReason(request) });
   const { replicaId, command, lines, against } = accepted;
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   const plan =
@@ -194,7 +200,7 @@ export async function moveReplica({ master, view }: AdminContext, request: MoveR
   return { operationId, replicaId, plan };
 }
 
-interface LeaderRequest extends Audit {
+interface LeaderRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly hostId: HostId;
   readonly dryRun: boolean;
@@ -206,8 +212,8 @@ interface LeaderRequest extends Audit {
  */
 export async function moveLeader({ env, master, view }: AdminContext, request: LeaderRequest) {
   const { shardId, hostId, dryRun } = request;
-  const why = auditText(request);
-  const { replicaId, leads, lines } = requestLeader(view, shardId, hostId);
+  const why = formatAuditReason(request);
+  const { replicaId, leads, lines } = validateLeaderTransfer(view, shardId, hostId);
   if (!leads && !dryRun) {
     const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
     const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
@@ -218,14 +224,14 @@ export async function moveLeader({ env, master, view }: AdminContext, request: L
   return { replicaId, leads, plan: [...lines] };
 }
 
-interface ScrubRequest extends Audit {
+interface ScrubRequest extends AuditFields {
   readonly shardIds: readonly ShardId[];
   readonly progressOnly: boolean;
 }
 
 /** Starts a scrub unless `progressOnly` is set, and returns the progress of the scrub. */
-export function scrub({ master }: AdminContext, request: ScrubRequest) {
-  if (!request.progressOnly) master.scrubber.begin(request.shardIds, auditText(request));
+export function handleScrubRequest({ master }: AdminContext, request: ScrubRequest) {
+  if (!request.progressOnly) master.scrubber.begin(request.shardIds, formatAuditReason(request));
   return scrubProgress(master);
 }
 
@@ -240,12 +246,12 @@ function scrubProgress(master: Master) {
  */
 export async function releaseQuarantine(
   { env, master, view }: AdminContext,
-  request: Audit & { readonly shardId: ShardId },
+  request: AuditFields & { readonly shardId: ShardId },
 ): Promise<{ replicaIds: number[] }> {
   const { shardId } = request;
   const replicaIds = [...(view.db.quarantines.get(shardId)?.replicaIds ?? [])];
   const atMs = Math.floor(env.wallClockMs());
-  await master.store.commit({ kind: "releaseQuarantine", shardId, reason: auditText(request), atMs });
+  await master.store.commit({ kind: "releaseQuarantine", shardId, reason: formatAuditReason(request), atMs });
   master.loop.poke();
   return { replicaIds };
 }

@@ -1,14 +1,14 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
 import { INITIAL_SHARD_DEFAULTS } from "../../shared/client/masters/index.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import { type ShardDefaults, specProblem } from "../db/index.js";
-import { type Audit, auditText } from "./audit.js";
-import { checkSpec, withFieldsFrom } from "./create-shards.js";
+import { type ShardDefaults, whyShardSpecIsInvalid } from "../db/index.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
+import { checkShardSpec, overrideShardDefaults } from "./create-shards.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface DefaultsRequest extends Audit, ShardDefaults {
+interface DefaultsRequest extends AuditFields, ShardDefaults {
   readonly fields: readonly string[];
   readonly reset: boolean;
   readonly dryRun: boolean;
@@ -23,13 +23,13 @@ export async function setShardDefaults(
   settings: ReplicaSettings,
   request: DefaultsRequest,
 ) {
-  const why = auditText(request);
+  const why = formatAuditReason(request);
   const before = view.db.shardDefaults ?? INITIAL_SHARD_DEFAULTS;
-  const defaults = withFieldsFrom(request.reset ? INITIAL_SHARD_DEFAULTS : before, request.fields, request);
+  const defaults = overrideShardDefaults(request.reset ? INITIAL_SHARD_DEFAULTS : before, request.fields, request);
   const example = { ...defaults, name: "", app: "kv", region: "", settings };
-  checkSpec(example);
-  const problem = specProblem(example);
-  if (problem !== undefined) throw invalid(problem);
+  checkShardSpec(example);
+  const problem = whyShardSpecIsInvalid(example);
+  if (problem !== undefined) throw invalidArgument(problem);
   if (!request.dryRun && textOf(defaults) !== textOf(before)) {
     await master.store.commit({ kind: "setShardDefaults", defaults });
     const event = { kind: "appendEvent", severity: "info", event: "shard.defaults", subject: "" } as const;

@@ -3,10 +3,10 @@ import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { findRetiringSplit, slotsByShard } from "../db/index.js";
 import { planRequestedSplit } from "../plan/index.js";
-import { type Audit, auditText } from "./audit.js";
+import { type AuditFields, formatAuditReason } from "./audit.js";
 import type { AdminContext } from "./host-admin.js";
 
-interface SplitRequest extends Audit {
+interface SplitRequest extends AuditFields {
   readonly shardId: ShardId;
   readonly dryRun: boolean;
   readonly allowPause: boolean;
@@ -38,7 +38,7 @@ export async function splitShard({ master, view }: AdminContext, request: SplitR
   const { command, expectedPauseMs, lines, against } = planRequestedSplit(view, {
     keyspace,
     shardId,
-    reason: auditText(request),
+    reason: formatAuditReason(request),
   });
   const isRefused = against !== "" && !allowPause;
   if (isRefused && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);

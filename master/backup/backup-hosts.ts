@@ -5,11 +5,11 @@ import { ExportClient } from "../../shared/client/hosts/export-client.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import type { Timers } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { createOperationCaller, operationCall } from "../../shared/objects/operations.js";
+import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { ConsistentCutCalls, Pin } from "./keyspace-cut.js";
+import type { ConsistentCutCalls, PinnedShardState } from "./keyspace-cut.js";
 
 /** How long to wait for the next piece of an export. */
 const EXPORT_MS = 600_000;
@@ -31,10 +31,10 @@ export interface ExportSource {
  * An export source for an earlier state of a shard. A host has retained (pinned) that state, so that the export is
  * consistent with the states of the keyspace's other shards (keyspace-cut.ts).
  */
-export type PinnedSource = ExportSource & Pin;
+export type PinnedExportSource = ExportSource & PinnedShardState;
 
 /** Calls hosts on behalf of a backup. For each call it chooses one of the shard's replicas. */
-export class BackupHosts {
+export class BackupHostCaller {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
   readonly #signal: AbortSignal;
@@ -100,25 +100,27 @@ export class BackupHosts {
 
   /** Lets a shard of a restored keyspace run its alarms and messages, which are paused after a restore. */
   async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
-    await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
+    await this.#choose(shardId, attempt).client.callObject(encodeShardOperationCall(shardId, "resume", undefined), {
+      timeoutMs,
+    });
   }
 
   /** Returns a sample of the shard's object keys: the first page of keys of each object type. */
   async someKeys(shardId: ShardId, timeoutMs: number): Promise<string[]> {
     const { client } = this.#choose(shardId, 0);
-    const operate = createOperationCaller((call) => client.callObject(call, { timeoutMs }));
+    const operate = createShardOperationCaller((call) => client.callObject(call, { timeoutMs }));
     const types = Object.keys((await operate(shardId, "status", undefined)).objects);
     return (await Promise.all(types.map((type) => operate(shardId, "keys", { type, after: undefined })))).flat();
   }
 
-  cutPort(holdMs: number): ConsistentCutCalls<PinnedSource> {
+  cutPort(holdMs: number): ConsistentCutCalls<PinnedExportSource> {
     const limit = { timeoutMs: Math.ceil(holdMs * ATTEMPT_SHARE) };
     const operate = async (call: ObjectCall, attempt: number): Promise<unknown> =>
       decodeValue((await this.#choose(call.shardId, attempt).client.callObject(call, limit)).value);
     return {
-      hold: (shardId, hold, attempt) => operate(operationCall(shardId, "hold", hold), attempt),
+      hold: (shardId, hold, attempt) => operate(encodeShardOperationCall(shardId, "hold", hold), attempt),
       release: async (shardId, id, attempt) =>
-        (await operate(operationCall(shardId, "release", { id }), attempt)) === true,
+        (await operate(encodeShardOperationCall(shardId, "release", { id }), attempt)) === true,
       pin: async (shardId, attempt) => {
         const { hostId, client, exports } = this.#choose(shardId, attempt);
         const { index, close } = await client.pinState(shardId, limit);

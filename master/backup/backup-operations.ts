@@ -11,11 +11,11 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { DeploymentClock } from "../detect/index.js";
-import type { MasterPeers, MasterState } from "../members/index.js";
+import type { MasterMemberStatus, MasterPeers } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
-import { BackupHosts } from "./backup-hosts.js";
-import { BackupResults } from "./backup-results.js";
+import { BackupHostCaller } from "./backup-hosts.js";
+import { BackupResultRecorder } from "./backup-results.js";
 import { backupNameAt, isBackupName, type PrunableBackup } from "./backup-runs.js";
 import { type BackupTarget, createDirectoryTarget } from "./backup-targets.js";
 import { resumeShards } from "./keyspace-cut.js";
@@ -51,7 +51,7 @@ export class BackupOperations {
   readonly #closed = new AbortController();
   #recent: readonly BackupOperation[] = [];
   #lastMs = 0;
-  readonly #results: BackupResults;
+  readonly #results: BackupResultRecorder;
   #settleAtMs = 0;
   /**
    * This master's backup schedule, if it has one: the cron expression, and when a backup is due (backup-schedule.ts).
@@ -60,7 +60,7 @@ export class BackupOperations {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    this.#results = new BackupResults(parts.env, parts.store);
+    this.#results = new BackupResultRecorder(parts.env, parts.store);
   }
 
   /** The history of the full backups made by any master. A full backup covers all shards. */
@@ -144,7 +144,7 @@ export class BackupOperations {
   /** Resumes the alarms and messages of these shards of a restored keyspace. */
   async resume(shardIds: readonly ShardId[]): Promise<void> {
     const { env, view, access, signal } = this.#context();
-    const hosts = new BackupHosts(view, access, signal, env.timers);
+    const hosts = new BackupHostCaller(view, access, signal, env.timers);
     try {
       await resumeShards(env, shardIds, RESUME_MS, (shardId, attempt) => hosts.resume(shardId, attempt, RESUME_MS / 3));
     } finally {
@@ -155,7 +155,7 @@ export class BackupOperations {
   /** Asks one of the shard's replicas for a sample of the shard's object keys. */
   async someKeys(shardId: ShardId): Promise<string[]> {
     const { env, view, access, signal } = this.#context();
-    const hosts = new BackupHosts(view, access, signal, env.timers);
+    const hosts = new BackupHostCaller(view, access, signal, env.timers);
     try {
       return await hosts.someKeys(shardId, KEYS_MS);
     } finally {
@@ -236,9 +236,9 @@ function textOf({ failed, entries, warnings }: BackupResult): { readonly text: s
  * that does not answer are neither counted nor removed.
  */
 async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<PrunableBackup[]> {
-  const warn = ({ replicaId }: MasterState, error: unknown): void =>
+  const warn = ({ replicaId }: MasterMemberStatus, error: unknown): void =>
     logger.warn({ master: replicaId, error: errorText(error) }, "old backups stay on a master until the next backup");
-  const remove = async (master: MasterState, id: string): Promise<boolean> => {
+  const remove = async (master: MasterMemberStatus, id: string): Promise<boolean> => {
     const { reply, error } = await peers.ask(master, MASTER_SERVICE.removeOwnBackup, { id });
     if (reply === undefined) warn(master, error);
     return reply !== undefined;

@@ -6,18 +6,18 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { applyBackupCommand, type BackupHistory, type BackupRecord, supports } from "../db/index.js";
-import type { Store } from "../members/index.js";
+import { applyBackupCommand, type BackupHistory, type BackupRecord, isFeatureEnabled } from "../db/index.js";
+import type { MasterStore } from "../members/index.js";
 
 /** Records the results of full backups in shard 0, and keeps those that shard 0 has not accepted yet. */
-export class BackupResults {
+export class BackupResultRecorder {
   readonly #env: Env;
-  readonly #store: Store;
+  readonly #store: MasterStore;
   /** Results that shard 0 has not accepted yet, oldest first. */
   #pending: readonly BackupRecord[] = [];
   #proposing: Promise<void> = Promise.resolve();
 
-  constructor(env: Env, store: Store) {
+  constructor(env: Env, store: MasterStore) {
     this.#env = env;
     this.#store = store;
   }
@@ -30,7 +30,7 @@ export class BackupResults {
 
   /** True if there are pending results, and the feature level allows shard 0 to store them. */
   get hasPending(): boolean {
-    return this.#pending.length > 0 && supports(this.#store, "recordBackup");
+    return this.#pending.length > 0 && isFeatureEnabled(this.#store, "recordBackup");
   }
 
   /** Resolves when shard 0 has stored the record, or when this attempt to store the record has failed. */

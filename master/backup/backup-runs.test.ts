@@ -10,9 +10,9 @@ import {
   backupNameAt,
   listStoredBackups,
   parseManifest,
-  prune,
-  pruneIncomplete,
-  writeStartedFile,
+  pruneIncompleteBackups,
+  pruneOldBackups,
+  writeBackupStartedFile,
 } from "./backup-runs.js";
 
 const manifest = (shardIds: number[], more: object): string =>
@@ -46,15 +46,13 @@ async function left(t: TestContext, kinds: readonly Kind[], keep: number, at = k
     for (const shardId of shardIds) await mkdir(join(base, backupNameAt(i), `shard-${shardId}`), { recursive: true });
     if (text !== undefined) await writeFile(join(base, backupNameAt(i), "backup.json"), text);
   }
-  const pruned = await (["full", "masters", "noShards"].includes(kinds[at] ?? "") ? prune : pruneIncomplete)(
-    createRealFiles(),
-    base,
-    {
-      name: backupNameAt(at),
-      mastersOnly: kinds[at] === "masters",
-      keep,
-    },
-  );
+  const pruned = await (["full", "masters", "noShards"].includes(kinds[at] ?? "")
+    ? pruneOldBackups
+    : pruneIncompleteBackups)(createRealFiles(), base, {
+    name: backupNameAt(at),
+    mastersOnly: kinds[at] === "masters",
+    keep,
+  });
   const names = await readdir(base);
   assert.equal(pruned.length + names.length, kinds.length);
   return kinds.flatMap((kind, i) => (names.includes(backupNameAt(i)) ? [`${i} ${kind}`] : []));
@@ -95,7 +93,7 @@ test("an interrupted backup says how many shards it should have, if it knows", a
   t.after(() => rm(base, { recursive: true }));
   const files = createRealFiles();
   for (const i of [0, 1, 2]) await mkdir(join(base, backupNameAt(i), "shard-0"), { recursive: true });
-  await writeStartedFile(files, join(base, backupNameAt(0)), { shards: 13, mastersOnly: false });
+  await writeBackupStartedFile(files, join(base, backupNameAt(0)), { shards: 13, mastersOnly: false });
   await writeFile(join(base, backupNameAt(1), "started.json"), "null");
   const listed = (await listStoredBackups(files, base)).map(
     ({ state, saved, shards }) => `${state} ${saved} ${shards}`,

@@ -7,7 +7,7 @@
  * the shards that the newer backup contains.
  */
 import * as path from "node:path";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { isSafeUint, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 
 /** The result of exporting one shard for a backup. */
@@ -23,7 +23,7 @@ export interface BackupEntry {
 }
 
 /** The content of backup.json. That file is written last, and lists what a backup contains and what has failed. */
-export interface Manifest {
+export interface BackupManifest {
   /**
    * Name of the backup's directory. A downloaded backup has no directory on the master, so only this field records the
    * name.
@@ -44,7 +44,7 @@ export interface Manifest {
 }
 
 /** The contents of a backup's manifest, normalized across all versions of the manifest format. */
-export interface BackupSummary {
+export interface ParsedBackupManifest {
   /** The backup's id; "" in a manifest written before version 0.3. */
   readonly id: string;
   readonly deploymentId: number;
@@ -60,7 +60,7 @@ export interface BackupSummary {
 /** The name of the file that holds a backup's manifest. */
 export const MANIFEST_FILE_NAME = "backup.json";
 /** The file that says how many shards a backup should contain. It exists until the manifest is written. */
-export const STARTED_FILE_NAME = "started.json";
+export const BACKUP_STARTED_FILE_NAME = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /** Formats a time as the name of a backup, for example 2026-11-28T03-00-00-000Z. Names sort by time. */
@@ -76,18 +76,18 @@ export function exportName(shardId: ShardId): string {
 }
 
 /** Formats a manifest as the content of backup.json. */
-export function manifestText(manifest: Manifest): string {
+export function formatManifest(manifest: BackupManifest): string {
   return `${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`;
 }
 
-export function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
-  return writeManifestText(files, directory, manifestText(manifest));
+export function writeManifest(files: Files, directory: string, manifest: BackupManifest): Promise<void> {
+  return writeManifestText(files, directory, formatManifest(manifest));
 }
 
 /** Writes backup.json durably, and then removes started.json, which marks a backup as unfinished. */
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
   await writeText(files, directory, MANIFEST_FILE_NAME, text);
-  await files.remove(path.join(directory, STARTED_FILE_NAME));
+  await files.remove(path.join(directory, BACKUP_STARTED_FILE_NAME));
 }
 
 /** What a backup is about to save. The count of `shards` includes shard 0. */
@@ -97,18 +97,18 @@ export interface BackupStartInfo {
 }
 
 /** Writes started.json, which says how many shards an unfinished backup should contain. */
-export function writeStartedFile(
+export function writeBackupStartedFile(
   files: Files,
   directory: string,
   { shards, mastersOnly }: BackupStartInfo,
 ): Promise<void> {
-  return writeText(files, directory, STARTED_FILE_NAME, `${JSON.stringify({ shards, mastersOnly })}\n`);
+  return writeText(files, directory, BACKUP_STARTED_FILE_NAME, `${JSON.stringify({ shards, mastersOnly })}\n`);
 }
 
 /** Reads `started.json`. Returns undefined if it is unreadable or missing, as in backups before version 0.4. */
 async function readStarted(files: Files, directory: string): Promise<BackupStartInfo | undefined> {
   try {
-    const bytes = await readWhole(files, path.join(directory, STARTED_FILE_NAME));
+    const bytes = await readWholeFile(files, path.join(directory, BACKUP_STARTED_FILE_NAME));
     const { shards, mastersOnly }: Record<string, unknown> = JSON.parse(new TextDecoder().decode(bytes));
     return isSafeUint(shards) ? { shards, mastersOnly: mastersOnly === true } : undefined;
   } catch {
@@ -129,13 +129,13 @@ async function writeText(files: Files, directory: string, name: string, text: st
 }
 
 /** Returns undefined if the backup has no readable manifest: it was interrupted, or is in progress. */
-export async function readManifest(files: Files, directory: string): Promise<BackupSummary | undefined> {
-  const bytes = await readWhole(files, path.join(directory, MANIFEST_FILE_NAME)).catch(() => undefined);
+export async function readManifest(files: Files, directory: string): Promise<ParsedBackupManifest | undefined> {
+  const bytes = await readWholeFile(files, path.join(directory, MANIFEST_FILE_NAME)).catch(() => undefined);
   return bytes && parseManifest(new TextDecoder().decode(bytes));
 }
 
 /** Parses the content of backup.json. Returns undefined if the text is not a manifest. */
-export function parseManifest(text: string): BackupSummary | undefined {
+export function parseManifest(text: string): ParsedBackupManifest | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -194,7 +194,7 @@ export async function listStoredBackups(files: Files, directory: string, depth =
   const name = path.basename(directory);
   if (
     names.includes(MANIFEST_FILE_NAME) ||
-    names.includes(STARTED_FILE_NAME) ||
+    names.includes(BACKUP_STARTED_FILE_NAME) ||
     present.length > 0 ||
     RUN_NAME.test(name)
   ) {
@@ -215,8 +215,8 @@ export async function listStoredBackups(files: Files, directory: string, depth =
 }
 
 /**
- * The backup that has just been made, and how many backups to keep. `prune` uses both to decide which backups to
- * remove.
+ * The backup that has just been made, and how many backups to keep. `pruneOldBackups` uses both to decide which backups
+ * to remove.
  */
 export interface JustMadeBackup {
   readonly name: string;
@@ -251,7 +251,7 @@ export function isBackupName(name: string): boolean {
  * to the backups on other masters (`elsewhere`). The new backup counts as the newest whatever its name is, because the
  * clock may have been set back.
  */
-export async function prune(
+export async function pruneOldBackups(
   files: Files,
   base: string,
   made: JustMadeBackup,
@@ -277,7 +277,7 @@ export async function prune(
  * failure does not fill the disk. As an exception, a backup stays if it has the newest export of some shard, or the
  * newest error-free export of some shard.
  */
-export async function pruneIncomplete(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
+export async function pruneIncompleteBackups(files: Files, base: string, made: JustMadeBackup): Promise<string[]> {
   const runs = (await runsIn(files, base)).reverse();
   const newestFirst = [
     ...runs.filter(({ name }) => name === made.name),

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { MasterView, SplitRecord } from "../db/index.js";
-import { failIfOverlappedSplit, splitsBetween } from "./backup-splits.js";
+import { failIfOverlappedSplit, splitsInProgressBetween } from "./backup-splits.js";
 
 function split(shardId: number, splitId: number, stage: SplitRecord["stage"]): SplitRecord {
   const children = [{ shardId: 10 * shardId }, { shardId: 10 * shardId + 1 }];
@@ -21,9 +21,9 @@ test("a split that is open at any time of a backup fails the exports of shard 0,
     split(4, 5, "undone"),
     split(5, 6, "preparing"),
   );
-  const splits = splitsBetween(before, after);
+  const splits = splitsInProgressBetween(before, after);
   const isFailed = (shardId: number): boolean =>
     failIfOverlappedSplit(splits, { shardId, index: 1, hostId: "a", checked: true, error: "" }).error !== "";
   assert.deepEqual([0, 1, 2, 3, 4, 5, 10, 20, 21].filter(isFailed), [0, 2, 4, 5, 20, 21]);
-  assert.deepEqual(splitsBetween(state(split(1, 1, "done")), state(split(1, 1, "done"))), []);
+  assert.deepEqual(splitsInProgressBetween(state(split(1, 1, "done")), state(split(1, 1, "done"))), []);
 });

@@ -7,8 +7,8 @@
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
-import { isSplitOpen, type MasterView, openSplits, type SplitRecord } from "../db/index.js";
-import type { BackupEntry, BackupSummary } from "./backup-runs.js";
+import { isSplitOpen, listOpenSplits, type MasterView, type SplitRecord } from "../db/index.js";
+import type { BackupEntry, ParsedBackupManifest } from "./backup-runs.js";
 
 const POLL_MS = 50;
 
@@ -20,14 +20,14 @@ export async function waitForOpenSplits(
   db: () => Splits,
   untilMs: number,
 ): Promise<void> {
-  while (openSplits(db()).length > 0 && env.now() < untilMs) {
+  while (listOpenSplits(db()).length > 0 && env.now() < untilMs) {
     await pause(env.timers, POLL_MS, signal);
     signal.throwIfAborted();
   }
 }
 
 /** Returns the splits that were in progress at any time between two states of shard 0. */
-export function splitsBetween(before: Splits, after: Splits): SplitRecord[] {
+export function splitsInProgressBetween(before: Splits, after: Splits): SplitRecord[] {
   const hasBegun = ({ shardId, splitId }: SplitRecord): boolean => before.splits.get(shardId)?.splitId !== splitId;
   return [...[...before.splits.values()].filter(isSplitOpen), ...[...after.splits.values()].filter(hasBegun)];
 }
@@ -56,7 +56,7 @@ export function failIfOverlappedSplit(splits: readonly SplitRecord[], entry: Bac
 export function checkNotSplitSince(
   shardId: ShardId,
   childrenOf: ReadonlyMap<ShardId, readonly ShardId[]>,
-  { retired = [] }: Partial<Pick<BackupSummary, "retired">> = {},
+  { retired = [] }: Partial<Pick<ParsedBackupManifest, "retired">> = {},
 ): void {
   for (const [parent, children] of childrenOf) {
     if (retired.includes(parent) || (parent !== shardId && !children.includes(shardId))) continue;

@@ -1,6 +1,6 @@
 /** Where a backup goes: into a directory of the master, or through the master to the caller. */
 import * as path from "node:path";
-import { EXPORTED_SNAPSHOT, readChunks, SnapshotReader, writeExport } from "../../nodehost/backups.js";
+import { EXPORT_SNAPSHOT_FILE, readChunks, SnapshotReader, writeExport } from "../../nodehost/backups.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
@@ -9,17 +9,17 @@ import { LIMITS } from "../../shared/limits.js";
 import { type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import type { ExportSource } from "./backup-hosts.js";
 import {
+  type BackupManifest,
   type BackupStartInfo,
   exportName,
-  type Manifest,
-  manifestText,
+  formatManifest,
   type PrunableBackup,
-  prune,
-  pruneIncomplete,
+  pruneIncompleteBackups,
+  pruneOldBackups,
+  writeBackupStartedFile,
   writeManifest,
-  writeStartedFile,
 } from "./backup-runs.js";
-import { checkExport } from "./restore-test.js";
+import { testRestoreExport } from "./restore-test.js";
 
 /** The destination of a backup: a directory on the master, or a download by the caller. */
 export interface BackupTarget {
@@ -31,7 +31,7 @@ export interface BackupTarget {
   /** Saves and checks the export of one shard, replacing the export of an earlier attempt. */
   save(shardId: ShardId, source: ExportSource): Promise<Index>;
   /** Writes the manifest, and resolves to the names of the older backups that retention has removed. */
-  finish(manifest: Manifest): Promise<readonly string[]>;
+  finish(manifest: BackupManifest): Promise<readonly string[]>;
   /** Throws if the receiver of the backup has gone away, or has stopped reading. */
   checkWanted(): void;
 }
@@ -61,7 +61,7 @@ export function createDirectoryTarget(
     async begin(plan) {
       try {
         await files.makeDirectory(directory);
-        await writeStartedFile(files, directory, plan);
+        await writeBackupStartedFile(files, directory, plan);
       } catch (error) {
         await files.remove(directory).catch(() => {});
         throw new OpError("DL_ERR_INVALID_ARGUMENT", `the master cannot create ${directory}: ${errorText(error)}`);
@@ -85,11 +85,11 @@ export function createDirectoryTarget(
       await writeManifest(files, directory, manifest).catch(async (error: unknown) => {
         // The disk may be full of earlier failed backups. Remove those, so that the next backup has space, and then
         // report the error.
-        await pruneIncomplete(files, base, made);
+        await pruneIncompleteBackups(files, base, made);
         throw error;
       });
-      if (manifest.failed > 0) return await pruneIncomplete(files, base, made);
-      return await prune(files, base, made, Number.isFinite(keep) ? await elsewhere?.() : []);
+      if (manifest.failed > 0) return await pruneIncompleteBackups(files, base, made);
+      return await pruneOldBackups(files, base, made, Number.isFinite(keep) ? await elsewhere?.() : []);
     },
     checkWanted() {},
   };
@@ -112,14 +112,14 @@ async function collect(files: Files, exportPath: string, source: ExportSource): 
 
 /** Checks every block of a stored export, and resolves to its index. Shard 0 is also restored as a test. */
 async function readBack(env: Env, files: Files, exportPath: string, shardId: ShardId): Promise<Index> {
-  if (shardId === MASTER_SHARD) return await checkExport(env, exportPath, shardId);
-  const file = path.join(exportPath, EXPORTED_SNAPSHOT);
+  if (shardId === MASTER_SHARD) return await testRestoreExport(env, exportPath, shardId);
+  const file = path.join(exportPath, EXPORT_SNAPSHOT_FILE);
   const reader = new SnapshotReader(readChunks(files, file, LIMITS.backupPieceBytes), env.crc32, file);
   return (await reader.verify()).header.index;
 }
 
 /** One message of a download; see BackupPart in proto/backups.proto. */
-export interface DownloadPart {
+export interface BackupDownloadPart {
   readonly shardId?: ShardId;
   readonly description?: string;
   readonly data?: Uint8Array;
@@ -133,11 +133,11 @@ export interface DownloadPart {
  */
 export function createDownloadTarget(
   env: Env,
-  offer: (part: DownloadPart) => Promise<void>,
+  offer: (part: BackupDownloadPart) => Promise<void>,
   left: AbortSignal,
 ): BackupTarget {
   let stall: OpError | undefined;
-  const send = (part: DownloadPart): Promise<void> =>
+  const send = (part: BackupDownloadPart): Promise<void> =>
     new Promise((resolve, reject) => {
       const timer = env.timers.after(LIMITS.backupStallMs, () => {
         stall = new OpError("DL_ERR_ABORTED", `the caller has not read the download for ${LIMITS.backupStallMs} ms`);
@@ -163,7 +163,7 @@ export function createDownloadTarget(
       return header.index;
     },
     async finish(manifest) {
-      await send({ manifest: manifestText(manifest) });
+      await send({ manifest: formatManifest(manifest) });
       return [];
     },
     checkWanted() {

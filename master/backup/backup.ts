@@ -16,14 +16,14 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { pluralize } from "../../shared/text/count.js";
-import { FEATURES, shardSupports, versionOfLevel } from "../../shared/types/features.js";
+import { REQUIRED_FEATURE_LEVELS, shardSupports, versionOfLevel } from "../../shared/types/features.js";
 import { type HostId, type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import { findRetiringSplit, isRestoring, type MasterView } from "../db/index.js";
-import type { Store } from "../members/index.js";
+import type { MasterStore } from "../members/index.js";
 import type { PlanView } from "../plan/index.js";
-import { BackupHosts, type ExportSource, type PinnedSource } from "./backup-hosts.js";
+import { BackupHostCaller, type ExportSource, type PinnedExportSource } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
-import { failIfOverlappedSplit, splitsBetween, waitForOpenSplits } from "./backup-splits.js";
+import { failIfOverlappedSplit, splitsInProgressBetween, waitForOpenSplits } from "./backup-splits.js";
 import type { BackupTarget } from "./backup-targets.js";
 import { type ConsistentCutResult, pinConsistentCut } from "./keyspace-cut.js";
 import { keyspacesWithCrossShardMessages, type MessagingKeyspace } from "./linked-keyspaces.js";
@@ -55,7 +55,7 @@ export interface BackupResult {
 /** The parts of the leading master that a backup needs. */
 export interface BackupContext {
   readonly env: Env;
-  readonly store: Store;
+  readonly store: MasterStore;
   /** Returns the current view, because hosts come and go during a backup. */
   readonly view: () => PlanView;
   /** Credentials for calls to hosts. */
@@ -75,7 +75,7 @@ export interface BackupJob {
 }
 
 interface Run extends BackupContext, BackupJob {
-  readonly hosts: BackupHosts;
+  readonly hosts: BackupHostCaller;
   readonly consistent: string[];
   readonly warnings: string[];
   readonly tried: Set<ShardId>;
@@ -97,7 +97,7 @@ const BUSY_POLL_MS = 250;
  */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
   const { id, mastersOnly, target, progress } = job;
-  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
+  const hosts = new BackupHostCaller(context.view, context.access, context.signal, context.env.timers);
   const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
   const { consistent, warnings } = run;
   const { db, entry } = await exportMasters(run);
@@ -123,7 +123,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   } finally {
     hosts.close();
   }
-  const splits = splitsBetween(db, context.store.view());
+  const splits = splitsInProgressBetween(db, context.store.view());
   const entries = exported.map((one) => failIfOverlappedSplit(splits, one)).sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter(({ error }) => error !== "").length;
   const pruned = await target.finish({
@@ -144,7 +144,7 @@ export async function backUpReplica(
   { shardId, hostId }: { readonly shardId: ShardId; readonly hostId: HostId },
 ): Promise<void> {
   const { env, view, access, signal, store } = context;
-  const hosts = new BackupHosts(view, access, signal, env.timers);
+  const hosts = new BackupHostCaller(view, access, signal, env.timers);
   const save = async (id: ShardId, source: ExportSource): Promise<BackupEntry> => {
     const index = await saveWhenFree({ env, target, signal }, id, source);
     return { shardId: id, hostId: source.hostId, index, checked: true, error: "" };
@@ -180,7 +180,7 @@ async function exportMasters(run: Run): Promise<{ readonly db: MasterView; reado
     const entry = await exportShard(run, MASTER_SHARD, () => mastersSource(run));
     // A split that was proposed just before the backup began may have been applied since `db` was read. The export may
     // then differ from `db`, so try again.
-    const isSettled = splitsBetween(db, store.view()).length === 0;
+    const isSettled = splitsInProgressBetween(db, store.view()).length === 0;
     if (isSettled || attempt === ATTEMPTS || env.now() >= untilMs) return { db, entry };
   }
 }
@@ -264,7 +264,7 @@ async function saveWhenFree(
 async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
-  const cut: ConsistentCutResult<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
+  const cut: ConsistentCutResult<PinnedExportSource> = shardSupports(run.view().db.featureLevel, "holds")
     ? await pinConsistentCut(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
     : { kind: "unsupported" };
   if (cut.kind === "pinned") {
@@ -280,7 +280,7 @@ async function exportKeyspace(run: Run, keyspace: MessagingKeyspace, attempt = 1
   }
   const entries = await exportShards(run, shardIds);
   if (cut.kind === "unsupported") {
-    const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.objectsOf03)} or later`;
+    const needed = `all masters and hosts run version ${versionOfLevel(REQUIRED_FEATURE_LEVELS.objectsOf03)} or later`;
     const what = "if it holds objects, a restore may lose messages between them, or repeat some";
     run.warnings.push(`the shards of keyspace ${name} are not saved at the same time until ${needed}: ${what}`);
     return entries;

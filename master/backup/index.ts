@@ -2,19 +2,19 @@
 export type { BackupOptions, BackupResult } from "./backup.js";
 export { type BackupOperation, BackupOperations } from "./backup-operations.js";
 export {
-  type BackupSummary,
+  BACKUP_STARTED_FILE_NAME,
   exportName,
   isBackupName,
   listStoredBackups,
   MANIFEST_FILE_NAME,
+  type ParsedBackupManifest,
   parseManifest,
   readManifest,
-  STARTED_FILE_NAME,
+  writeBackupStartedFile,
   writeManifestText,
-  writeStartedFile,
 } from "./backup-runs.js";
 export { checkNotSplitSince } from "./backup-splits.js";
-export { createDownloadTarget, type DownloadPart } from "./backup-targets.js";
+export { type BackupDownloadPart, createDownloadTarget } from "./backup-targets.js";
 export { DivergedReplicaBackups } from "./kept-replicas.js";
 export { keyspacesWithCrossShardMessages } from "./linked-keyspaces.js";
-export { checkExport } from "./restore-test.js";
+export { testRestoreExport } from "./restore-test.js";

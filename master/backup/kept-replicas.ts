@@ -13,8 +13,8 @@ import * as path from "node:path";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { targetOf } from "../../shared/types/membership.js";
-import type { Command } from "../db/index.js";
+import { memberAddressOf } from "../../shared/types/membership.js";
+import type { MasterCommand } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { type BackupContext, backUpReplica } from "./backup.js";
 import type { ExportSource } from "./backup-hosts.js";
@@ -30,7 +30,7 @@ export interface DivergedReplicaBackupsOptions extends Pick<BackupContext, "env"
   readonly raftAddress: string;
 }
 
-type Quarantine = Extract<Command, { readonly kind: "quarantine" }>;
+type Quarantine = Extract<MasterCommand, { readonly kind: "quarantine" }>;
 
 /**
  * Disk space that must stay free for the master's Raft log and for a host on the same disk: `bytes`, or `share` of the
@@ -90,7 +90,7 @@ export class DivergedReplicaBackups {
     };
     try {
       const membership = view().db.shards.get(shardId)?.confirmed;
-      const hostId = (membership && targetOf(membership, replicaId)) ?? "";
+      const hostId = (membership && memberAddressOf(membership, replicaId)) ?? "";
       await backUpReplica({ env, store, access, view, signal: this.#abort.signal }, target, { shardId, hostId });
     } catch (error) {
       throw new OpError("DL_ERR_REJECTED", `the data of replica ${replicaId} cannot be kept: ${errorText(error)}`);

@@ -10,7 +10,7 @@ import { test } from "node:test";
 import { type NodeHost, OpError } from "../../nodehost/index.js";
 import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../nodehost/objects.js";
 import { unwrapAnswer } from "../../shared/objects/handle.js";
-import { operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import { seedsOf } from "../../test/kit/volume.js";
 import { LATE_MS, SHARDS, SimObjects } from "../../test/sim/hosts/sim-objects.js";
 import { type ConsistentCutCalls, pinConsistentCut } from "./keyspace-cut.js";
@@ -74,8 +74,8 @@ class SimMaster {
     const operate = (call: ObjectCall) =>
       this.#call(async (host) => decodeValue((await (host.objects ?? assert.fail()).call(call, limit)).value));
     return {
-      hold: (shardId, hold) => operate(operationCall(shardId, "hold", hold)),
-      release: async (shardId, id) => (await operate(operationCall(shardId, "release", { id }))) === true,
+      hold: (shardId, hold) => operate(encodeShardOperationCall(shardId, "hold", hold)),
+      release: async (shardId, id) => (await operate(encodeShardOperationCall(shardId, "release", { id }))) === true,
       pin: async (shardId) => {
         await this.#objects.pause(this.#objects.cluster.world.random.int(150));
         return await this.#onAnyHost(async (host, number) => ({ number, ...(await host.pinState(shardId, limit)) }));

@@ -21,7 +21,7 @@ import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 /** A state of a shard that a host retains for a later export, until `close` is called. */
-export interface Pin {
+export interface PinnedShardState {
   close(): unknown;
 }
 
@@ -29,7 +29,7 @@ export interface Pin {
  * The calls to shards that `pinConsistentCut` needs. Each call is one attempt, and must have its own timeout. The
  * `attempt` argument counts from 0, and is passed so that the implementation can send retries to other hosts.
  */
-export interface ConsistentCutCalls<P extends Pin> {
+export interface ConsistentCutCalls<P extends PinnedShardState> {
   hold(shardId: ShardId, hold: { readonly id: string; readonly forMs: number }, attempt: number): Promise<unknown>;
   /**
    * Retains the shard's state for a later export. That state must include everything that was acknowledged before the
@@ -73,7 +73,7 @@ interface Step<T> {
  * achieve this, each shard blocks incoming messages for at most `holdMs`. The first third of that time is allowed for
  * making all shards block, and the second third for pinning.
  */
-export async function pinConsistentCut<P extends Pin>(
+export async function pinConsistentCut<P extends PinnedShardState>(
   env: Clock & Pick<Env, "random">,
   port: ConsistentCutCalls<P>,
   shardIds: readonly ShardId[],

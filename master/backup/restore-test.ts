@@ -18,7 +18,7 @@ const READY_MS = 60_000;
  * Tests an export by restoring it into a temporary directory. Resolves to the log index of the export. Rejects with the
  * reason if the export cannot be restored.
  */
-export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
+export async function testRestoreExport(env: Env, from: string, shardId: ShardId): Promise<number> {
   // A container may have no writable temporary directory. The backup's directory is used only as a fallback, because it
   // may be on a network file system that has no locks.
   const scratch = await scratchIn(tmpdir()).catch(() => scratchIn(path.dirname(from)));

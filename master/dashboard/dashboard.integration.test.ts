@@ -7,13 +7,13 @@ import { OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
-import { createDashboard, type DashboardResponse } from "./index.js";
+import { createDashboardHandler, type DashboardResponse } from "./index.js";
 
 const env = createRealEnv();
 const text = (page: DashboardResponse | undefined): string => Buffer.from(page?.body ?? []).toString();
 
 test("files are served with a policy that allows no other scripts; other paths are refused", async () => {
-  const dashboard = createDashboard({ env, ask: async () => "{}" });
+  const dashboard = createDashboardHandler({ env, ask: async () => "{}" });
   const index = await dashboard({ url: "/", headers: {} });
   assert.equal(index?.status, 200);
   const html = text(index);
@@ -42,7 +42,7 @@ test("files are served with a policy that allows no other scripts; other paths a
 
 test("several viewers share one query; errors keep their code", async () => {
   let asked = 0;
-  const dashboard = createDashboard({
+  const dashboard = createDashboardHandler({
     env,
     ask: async (question) => {
       asked += 1;

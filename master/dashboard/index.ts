@@ -42,7 +42,7 @@ export interface DashboardRequest {
 }
 
 /** The dashboard's handler for GET requests. It resolves to undefined if the requested page does not exist. */
-export type Dashboard = (request: DashboardRequest) => Promise<DashboardResponse | undefined>;
+export type DashboardHandler = (request: DashboardRequest) => Promise<DashboardResponse | undefined>;
 
 const FRESH_MS = 500;
 const ANSWERS_MAX = 64;
@@ -96,7 +96,7 @@ function policy(masters: readonly MasterDashboardAddress[]): string {
  */
 const PLAIN_ORIGIN = /^http:\/\/[A-Za-z0-9._-]+:\d+$/;
 
-export function createDashboard({ env, ask, masters = () => [] }: DashboardOptions): Dashboard {
+export function createDashboardHandler({ env, ask, masters = () => [] }: DashboardOptions): DashboardHandler {
   const files = new Map(Object.keys(FILES).map((name) => [name, readFileSync(new URL(name, FOLDER))]));
   const answers = new Answers(env, ask);
   return async ({ url = "/", headers }) => {

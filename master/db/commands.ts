@@ -12,57 +12,62 @@ import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.j
 import type { Membership } from "../../shared/types/membership.js";
 import {
   isOperatorCommand,
-  OPERATOR_READERS,
+  OPERATOR_COMMAND_READERS,
   type OperatorCommand,
   writeOperatorCommand,
 } from "./operator-commands.js";
 import {
   isRecoveryCommand,
-  RECOVERY_READERS,
+  RECOVERY_COMMAND_READERS,
   type RecoveryCommand,
   writeRecoveryCommand,
 } from "./recovery-commands.js";
-import { isScrubCommand, SCRUB_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
+import { isScrubCommand, SCRUB_COMMAND_READERS, type ScrubCommand, writeScrubCommand } from "./scrub-commands.js";
 import {
   isShardLifecycleCommand,
-  SHARD_LIFECYCLE_READERS,
+  SHARD_LIFECYCLE_COMMAND_READERS,
   type ShardLifecycleCommand,
   writeShardLifecycleCommand,
 } from "./shard-commands.js";
-import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./state/backups.js";
-import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./state/keyspaces.js";
+import { BACKUP_COMMAND_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./state/backups.js";
+import {
+  isKeyspaceCommand,
+  KEYSPACE_COMMAND_READERS,
+  type KeyspaceCommand,
+  writeKeyspaceCommand,
+} from "./state/keyspaces.js";
 import { type MasterReplacement, readMasterReplacement, writeMasterReplacement } from "./state/master-replacement.js";
 import {
-  type RecordVersion,
-  readDefaults,
+  minSpecEncodingVersion,
   readHostFacts,
-  readLimits,
   readList,
+  readMasterLimits,
   readOperationKind,
   readOperationState,
+  readOperationStep,
   readReplicaLocation,
   readSeverity,
+  readShardDefaults,
   readSpec,
-  readStep,
-  specVersion,
-  writeDefaults,
+  type SpecEncodingVersion,
   writeHostFacts,
-  writeLimits,
   writeList,
+  writeMasterLimits,
   writeOperationKind,
   writeOperationState,
+  writeOperationStep,
   writeReplicaLocation,
   writeSeverity,
+  writeShardDefaults,
   writeSpec,
-  writeStep,
 } from "./state/records.js";
 import {
   isRestoredKeyspaceCommand,
-  RESTORED_KEYSPACE_READERS,
+  RESTORED_KEYSPACE_COMMAND_READERS,
   type RestoredKeyspaceCommand,
   writeRestoredKeyspaceCommand,
 } from "./state/restored-keyspaces.js";
-import { isSplitCommand, SPLIT_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
+import { isSplitCommand, SPLIT_COMMAND_READERS, type SplitCommand, writeSplitCommand } from "./state/splits.js";
 import type {
   HostFacts,
   MasterLimits,
@@ -76,16 +81,16 @@ import type {
 } from "./state/types.js";
 
 /** The newest version of the encoding of commands. */
-export const COMMAND_VERSION = 2;
+export const MASTER_COMMAND_VERSION = 2;
 
 /**
  * Placeholder for the id of a replica that an operation will create. When the operation is opened, one new id replaces
  * the placeholder in all of its steps.
  */
-export const NEW_REPLICA = 0;
+export const NEW_REPLICA_PLACEHOLDER_ID = 0;
 
 /** A change to the masters' replicated state. Each entry in the log of shard 0 holds one such command. */
-export type Command =
+export type MasterCommand =
   | { readonly kind: "initDeployment"; readonly deploymentId: number; readonly atMs: number }
   /** Proposed for a new host, and whenever a host's address, labels, apps, incarnation or data set changes. */
   | { readonly kind: "registerHost"; readonly host: HostFacts; readonly atMs: number }
@@ -177,7 +182,7 @@ export interface MembershipToConfirm {
   readonly membership: Membership;
 }
 
-type Kind = Command["kind"];
+type Kind = MasterCommand["kind"];
 
 /** A kind's index in this list is its number on disk, so new kinds must be appended. */
 const KINDS: readonly Kind[] = [
@@ -229,7 +234,7 @@ const KINDS: readonly Kind[] = [
   "adoptSplit",
 ];
 
-export function encodeCommand(command: Command): Uint8Array {
+export function encodeMasterCommand(command: MasterCommand): Uint8Array {
   const version = versionOf(command);
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
@@ -244,14 +249,14 @@ export function encodeCommand(command: Command): Uint8Array {
   return w.finish();
 }
 
-function versionOf(command: Command): RecordVersion {
+function versionOf(command: MasterCommand): SpecEncodingVersion {
   if (command.kind === "createKeyspace") return command.isAuto === true ? 2 : 1;
   if (command.kind === "createCopy") return command.firstSlots === undefined ? 1 : 2;
-  return "spec" in command ? specVersion(command.spec) : 1;
+  return "spec" in command ? minSpecEncodingVersion(command.spec) : 1;
 }
 
 type OwnCommand = Exclude<
-  Command,
+  MasterCommand,
   | BackupCommand
   | RestoredKeyspaceCommand
   | KeyspaceCommand
@@ -262,7 +267,7 @@ type OwnCommand = Exclude<
   | SplitCommand
 >;
 
-function writeBody(w: ByteWriter, c: OwnCommand, version: RecordVersion): void {
+function writeBody(w: ByteWriter, c: OwnCommand, version: SpecEncodingVersion): void {
   switch (c.kind) {
     case "initDeployment":
       return void w.u64(c.deploymentId).u64(c.atMs);
@@ -319,7 +324,7 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
     case "openOperation":
       writeOperationKind(w, c.operation);
       w.u64(c.shardId).text(c.reason);
-      writeList(w, c.steps, writeStep);
+      writeList(w, c.steps, writeOperationStep);
       return void w.u64(c.lineage).u64(c.cci).u64(c.atMs);
     case "advanceOperation":
       w.u64(c.operationId).u64(c.fromStep).u64(c.fromAttempt).u64(c.toStep).u64(c.lineage).u64(c.cci);
@@ -333,12 +338,12 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
     case "observeReplicaIds":
       return void w.u64(c.highest);
     case "setLimits":
-      writeLimits(w, c.limits);
+      writeMasterLimits(w, c.limits);
       return;
     case "setFeatureLevel":
       return void w.u64(c.level);
     case "setShardDefaults":
-      return void writeDefaults(w, c.defaults);
+      return void writeShardDefaults(w, c.defaults);
     case "setSnapshotRate":
       return void w.u64(c.bytesPerSecond);
     case "setMasterReplacement":
@@ -354,11 +359,11 @@ export class CommandVersionError extends Error {
 }
 
 /** Throws only MalformedError or CommandVersionError. */
-export function decodeCommand(bytes: Uint8Array): Command {
+export function decodeMasterCommand(bytes: Uint8Array): MasterCommand {
   const r = new ByteReader(bytes);
   const version = r.u8();
-  if (version !== 1 && version !== COMMAND_VERSION)
-    throw new CommandVersionError(`command version ${version}, known are 1 and ${COMMAND_VERSION}`);
+  if (version !== 1 && version !== MASTER_COMMAND_VERSION)
+    throw new CommandVersionError(`command version ${version}, known are 1 and ${MASTER_COMMAND_VERSION}`);
   const number = r.u8();
   const kind = KINDS[number];
   if (kind === undefined) throw new MalformedError(`command kind ${number}`);
@@ -371,7 +376,7 @@ export function decodeCommand(bytes: Uint8Array): Command {
  * The decoder of each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) => Command } = {
+const READERS: { readonly [K in Kind]: (r: ByteReader, version: SpecEncodingVersion) => MasterCommand } = {
   initDeployment: (r) => ({ kind: "initDeployment", deploymentId: r.u64(), atMs: r.u64() }),
   registerHost: (r) => ({ kind: "registerHost", host: readHostFacts(r), atMs: r.u64() }),
   setAdmitted: (r) => ({ kind: "setAdmitted", hostId: r.text(), admitted: r.bool(), atMs: r.u64() }),
@@ -403,7 +408,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
     operation: readOperationKind(r),
     shardId: r.u64(),
     reason: r.text(),
-    steps: readList(r, readStep),
+    steps: readList(r, readOperationStep),
     lineage: r.u64(),
     cci: r.u64(),
     atMs: r.u64(),
@@ -436,20 +441,20 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
     atMs: r.u64(),
   }),
   observeReplicaIds: (r) => ({ kind: "observeReplicaIds", highest: r.u64() }),
-  setLimits: (r) => ({ kind: "setLimits", limits: readLimits(r) }),
+  setLimits: (r) => ({ kind: "setLimits", limits: readMasterLimits(r) }),
   setFeatureLevel: (r) => ({ kind: "setFeatureLevel", level: r.u64() }),
-  setShardDefaults: (r) => ({ kind: "setShardDefaults", defaults: readDefaults(r) }),
+  setShardDefaults: (r) => ({ kind: "setShardDefaults", defaults: readShardDefaults(r) }),
   setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
   setMasterReplacement: (r) => ({
     kind: "setMasterReplacement",
     replacement: r.bool() ? readMasterReplacement(r) : undefined,
   }),
-  ...BACKUP_READERS,
-  ...RESTORED_KEYSPACE_READERS,
-  ...KEYSPACE_READERS,
-  ...SHARD_LIFECYCLE_READERS,
-  ...OPERATOR_READERS,
-  ...RECOVERY_READERS,
-  ...SCRUB_READERS,
-  ...SPLIT_READERS,
+  ...BACKUP_COMMAND_READERS,
+  ...RESTORED_KEYSPACE_COMMAND_READERS,
+  ...KEYSPACE_COMMAND_READERS,
+  ...SHARD_LIFECYCLE_COMMAND_READERS,
+  ...OPERATOR_COMMAND_READERS,
+  ...RECOVERY_COMMAND_READERS,
+  ...SCRUB_COMMAND_READERS,
+  ...SPLIT_COMMAND_READERS,
 };

@@ -13,19 +13,19 @@ import {
   THREE,
   withShard,
 } from "../../test/kit/db/db-fixtures.js";
-import { applyCommand, type Command, type HostFacts, MasterState } from "./index.js";
+import { applyMasterCommand, type HostFacts, type MasterCommand, MasterState } from "./index.js";
 
 test("a second bootstrap with another id is refused, and so are commands before the first one", () => {
   const state = new MasterState();
-  assert.equal(applyCommand(state, create()).code, "DL_ERR_REJECTED");
+  assert.equal(applyMasterCommand(state, create()).code, "DL_ERR_REJECTED");
   assert.equal(
-    applyCommand(state, { kind: "initDeployment", deploymentId: 0, atMs: 0 }).code,
+    applyMasterCommand(state, { kind: "initDeployment", deploymentId: 0, atMs: 0 }).code,
     "DL_ERR_INVALID_ARGUMENT",
   );
-  assert.equal(applyCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 0 }).code, "ok");
-  assert.equal(applyCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 0 }).code, "ok");
+  assert.equal(applyMasterCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 0 }).code, "ok");
+  assert.equal(applyMasterCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 0 }).code, "ok");
   assert.equal(
-    applyCommand(state, { kind: "initDeployment", deploymentId: 8, atMs: 0 }).code,
+    applyMasterCommand(state, { kind: "initDeployment", deploymentId: 8, atMs: 0 }).code,
     "DL_ERR_DEPLOYMENT_MISMATCH",
   );
 });
@@ -33,17 +33,17 @@ test("a second bootstrap with another id is refused, and so are commands before 
 test("registerHost: older start, clone, replaced data set, removed host are refused; a new data set is taken", () => {
   const state = fresh();
   const register = (change: Partial<HostFacts>): string =>
-    applyCommand(state, { kind: "registerHost", host: facts(1, change), atMs: 2 }).code;
+    applyMasterCommand(state, { kind: "registerHost", host: facts(1, change), atMs: 2 }).code;
   assert.equal(register({ incarnation: { counter: 3, nonce: "bb" } }), "ok");
   assert.equal(register({ incarnation: { counter: 2, nonce: "aa" } }), "DL_ERR_FENCED");
   assert.equal(register({ incarnation: { counter: 3, nonce: "cc" } }), "DL_ERR_HOST_CLONED");
   assert.equal(register({ dataSetId: "new", incarnation: { counter: 1, nonce: "dd" } }), "ok");
   assert.deepEqual(state.hosts.get("h1")?.pastDataSets, ["d1"]);
   assert.equal(register({ incarnation: { counter: 9, nonce: "ee" } }), "DL_ERR_DATA_STALE");
-  assert.equal(applyCommand(state, { kind: "removeHost", hostId: "h1", reason: "gone", atMs: 3 }).code, "ok");
+  assert.equal(applyMasterCommand(state, { kind: "removeHost", hostId: "h1", reason: "gone", atMs: 3 }).code, "ok");
   assert.equal(register({ dataSetId: "new" }), "DL_ERR_HOST_REMOVED");
   assert.equal(
-    applyCommand(state, { kind: "removeHost", hostId: "nobody", reason: "", atMs: 3 }).code,
+    applyMasterCommand(state, { kind: "removeHost", hostId: "nobody", reason: "", atMs: 3 }).code,
     "DL_ERR_HOST_NOT_FOUND",
   );
   assert.deepEqual(
@@ -54,11 +54,11 @@ test("registerHost: older start, clone, replaced data set, removed host are refu
 
 test("createShard is idempotent by client key, commits the bootstrap set and opens its operation", () => {
   const state = fresh();
-  const first = applyCommand(state, create({ clientKey: "k" }));
+  const first = applyMasterCommand(state, create({ clientKey: "k" }));
   assert.deepEqual(first, { code: "ok", id: 1, detail: "" });
-  assert.deepEqual(applyCommand(state, create({ clientKey: "k", places: [] })), first);
+  assert.deepEqual(applyMasterCommand(state, create({ clientKey: "k", places: [] })), first);
   assert.equal(
-    applyCommand(state, create({ clientKey: "k", spec: { ...spec, voters: 5 } })).code,
+    applyMasterCommand(state, create({ clientKey: "k", spec: { ...spec, voters: 5 } })).code,
     "DL_ERR_SHARD_EXISTS",
   );
   const shard = state.shards.get(1);
@@ -77,21 +77,21 @@ test("createShard is idempotent by client key, commits the bootstrap set and ope
 test("adoptShards: only one live shard has a name; a second one is adopted without it", () => {
   const state = fresh();
   const entries = [3, 2].map((shardId) => ({ shardId, spec: { ...spec, name: "a" }, membership: THREE }));
-  assert.equal(applyCommand(state, { kind: "adoptShards", entries, highestShardId: 3, atMs: 1 }).id, 2);
+  assert.equal(applyMasterCommand(state, { kind: "adoptShards", entries, highestShardId: 3, atMs: 1 }).id, 2);
   assert.equal(state.names.get("a"), 3);
   assert.equal(state.shards.get(2)?.spec.name, "");
 });
 
 test("createShard refuses places: wrong number, duplicate, unknown, removed, missing app, other data set", () => {
   const state = fresh(5);
-  applyCommand(state, { kind: "removeHost", hostId: "h5", reason: "", atMs: 0 });
+  applyMasterCommand(state, { kind: "removeHost", hostId: "h5", reason: "", atMs: 0 });
   const codes = [
     [place(1)],
     [place(1), place(1), place(2)],
     [place(1), place(2), place(9)],
     [place(1), place(2), place(5)],
     [place(1), place(2), { ...place(3), dataSetId: "other" }],
-  ].map((places) => applyCommand(state, create({ places })).code);
+  ].map((places) => applyMasterCommand(state, create({ places })).code);
   assert.deepEqual(codes, [
     "DL_ERR_INVALID_ARGUMENT",
     "DL_ERR_INVALID_ARGUMENT",
@@ -99,19 +99,19 @@ test("createShard refuses places: wrong number, duplicate, unknown, removed, mis
     "DL_ERR_HOST_REMOVED",
     "DL_ERR_FENCED",
   ]);
-  assert.equal(applyCommand(state, create({ spec: { ...spec, app: "x" } })).code, "DL_ERR_APP_UNKNOWN");
+  assert.equal(applyMasterCommand(state, create({ spec: { ...spec, app: "x" } })).code, "DL_ERR_APP_UNKNOWN");
   assert.equal(state.shards.size, 0);
 });
 
 test("M6: the confirmed membership advances only with (lineage, CCI); reported ids raise the counter (M3)", () => {
   const state = fresh();
-  applyCommand(state, create());
-  assert.equal(applyCommand(state, confirm(THREE)).id, 1);
-  assert.equal(applyCommand(state, confirm(membership(2, [[9, "h4"]]))).id, 0);
-  assert.equal(applyCommand(state, confirm(membership(3, [[9, "h4"]]))).id, 0);
+  applyMasterCommand(state, create());
+  assert.equal(applyMasterCommand(state, confirm(THREE)).id, 1);
+  assert.equal(applyMasterCommand(state, confirm(membership(2, [[9, "h4"]]))).id, 0);
+  assert.equal(applyMasterCommand(state, confirm(membership(3, [[9, "h4"]]))).id, 0);
   assert.equal(state.nextReplicaId, 4);
   assert.equal(
-    applyCommand(
+    applyMasterCommand(
       state,
       confirm(
         membership(4, [
@@ -124,14 +124,14 @@ test("M6: the confirmed membership advances only with (lineage, CCI); reported i
   );
   assert.equal(state.nextReplicaId, 51);
   assert.equal(
-    applyCommand(state, confirm(membership(1, [[1, "h1"]], 1))).id,
+    applyMasterCommand(state, confirm(membership(1, [[1, "h1"]], 1))).id,
     1,
     "a higher lineage wins over a lower CCI",
   );
-  assert.equal(applyCommand(state, confirm(membership(99, [[1, "h1"]], 0))).id, 0);
-  assert.equal(applyCommand(state, confirm(membership(9, [], 5))).id, 0, "no voters: impossible");
+  assert.equal(applyMasterCommand(state, confirm(membership(99, [[1, "h1"]], 0))).id, 0);
+  assert.equal(applyMasterCommand(state, confirm(membership(9, [], 5))).id, 0, "no voters: impossible");
   assert.equal(
-    applyCommand(state, confirm(membership(9, [[2 ** 50, "h1"]], 5))).id,
+    applyMasterCommand(state, confirm(membership(9, [[2 ** 50, "h1"]], 5))).id,
     0,
     "an id that would exhaust the counter",
   );
@@ -139,11 +139,11 @@ test("M6: the confirmed membership advances only with (lineage, CCI); reported i
 
 test("M2: one operation per shard, opened only at the confirmed membership, with an id that is assigned once", () => {
   const state = withShard();
-  assert.equal(applyCommand(state, open({ cci: 2 })).code, "DL_ERR_FENCED");
-  assert.equal(applyCommand(state, open({ lineage: 1 })).code, "DL_ERR_FENCED");
-  const opened = applyCommand(state, open());
+  assert.equal(applyMasterCommand(state, open({ cci: 2 })).code, "DL_ERR_FENCED");
+  assert.equal(applyMasterCommand(state, open({ lineage: 1 })).code, "DL_ERR_FENCED");
+  const opened = applyMasterCommand(state, open());
   assert.equal(opened.code, "ok");
-  assert.equal(applyCommand(state, open()).code, "DL_ERR_OPERATION_OPEN");
+  assert.equal(applyMasterCommand(state, open()).code, "DL_ERR_OPERATION_OPEN");
   const operation = state.operations.get(opened.id);
   assert.deepEqual(
     operation?.steps.map((s) => s.targets[0]?.replicaId),
@@ -156,9 +156,9 @@ test("M2: one operation per shard, opened only at the confirmed membership, with
 
 test("V7: late commands of a former leader change nothing: step, attempt and operation are compared", () => {
   const state = withShard();
-  const operationId = applyCommand(state, open()).id;
+  const operationId = applyMasterCommand(state, open()).id;
   const advance = (fromStep: number, fromAttempt: number, toStep: number): string =>
-    applyCommand(state, {
+    applyMasterCommand(state, {
       kind: "advanceOperation",
       operationId,
       fromStep,
@@ -176,7 +176,8 @@ test("V7: late commands of a former leader change nothing: step, attempt and ope
   assert.equal(advance(2, 1, 5), "DL_ERR_INVALID_ARGUMENT");
   assert.equal(state.operations.get(operationId)?.steps[2]?.expectedCci, 4);
   const finish = (fromStep: number, end: "done" | "open" | "failed"): string =>
-    applyCommand(state, { kind: "finishOperation", operationId, fromStep, state: end, note: "why", atMs: 9 }).code;
+    applyMasterCommand(state, { kind: "finishOperation", operationId, fromStep, state: end, note: "why", atMs: 9 })
+      .code;
   assert.equal(finish(0, "failed"), "DL_ERR_FENCED");
   assert.equal(finish(2, "open"), "DL_ERR_INVALID_ARGUMENT");
   assert.equal(finish(2, "failed"), "ok");
@@ -190,21 +191,28 @@ test("V7: late commands of a former leader change nothing: step, attempt and ope
 test("tombstone cancels the open operation, frees the name, is idempotent", () => {
   const state = fresh();
   const named = create({ spec: { ...spec, name: "n" } });
-  assert.equal(applyCommand(state, named).id, 1);
-  assert.equal(applyCommand(state, named).code, "DL_ERR_SHARD_EXISTS");
-  const tombstone: Command = { kind: "tombstoneShard", shardId: 1, reason: "r", atMs: 9 };
-  assert.equal(applyCommand(state, tombstone).code, "ok");
-  assert.equal(applyCommand(state, tombstone).code, "ok");
+  assert.equal(applyMasterCommand(state, named).id, 1);
+  assert.equal(applyMasterCommand(state, named).code, "DL_ERR_SHARD_EXISTS");
+  const tombstone: MasterCommand = { kind: "tombstoneShard", shardId: 1, reason: "r", atMs: 9 };
+  assert.equal(applyMasterCommand(state, tombstone).code, "ok");
+  assert.equal(applyMasterCommand(state, tombstone).code, "ok");
   assert.equal(state.operations.size, 0);
   assert.equal(state.history.at(-1)?.state, "canceled");
-  assert.equal(applyCommand(state, named).id, 2);
-  assert.equal(applyCommand(state, open()).code, "DL_ERR_SHARD_NOT_FOUND");
+  assert.equal(applyMasterCommand(state, named).id, 2);
+  assert.equal(applyMasterCommand(state, open()).code, "DL_ERR_SHARD_NOT_FOUND");
 });
 
 test("the event ring is bounded and keeps the newest", () => {
   const state = fresh();
   for (let i = 0; i < 1_500; i++) {
-    applyCommand(state, { kind: "appendEvent", severity: "info", event: "e", subject: "", text: `${i}`, atMs: i });
+    applyMasterCommand(state, {
+      kind: "appendEvent",
+      severity: "info",
+      event: "e",
+      subject: "",
+      text: `${i}`,
+      atMs: i,
+    });
   }
   assert.equal(state.events.length, 1_000);
   assert.equal(state.events.at(-1)?.text, "1499");

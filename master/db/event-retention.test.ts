@@ -3,15 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf } from "../../test/sim/planner/planner-world.js";
 import { MasterState } from "./state/state.js";
-import { applyCommand } from "./update.js";
+import { applyMasterCommand } from "./update.js";
 
 function logAtLevel(level: number) {
   const state = new MasterState();
-  applyCommand(state, { kind: "initDeployment", deploymentId: 1, atMs: 0 });
-  applyCommand(state, { kind: "setFeatureLevel", level });
+  applyMasterCommand(state, { kind: "initDeployment", deploymentId: 1, atMs: 0 });
+  applyMasterCommand(state, { kind: "setFeatureLevel", level });
   const add = (times: number, event: string, subject: string): void => {
     for (let i = 0; i < times; i++)
-      applyCommand(state, { kind: "appendEvent", severity: "info", event, subject, text: "", atMs: 0 });
+      applyMasterCommand(state, { kind: "appendEvent", severity: "info", event, subject, text: "", atMs: 0 });
   };
   const count = (kind: string): number => state.events.filter((event) => event.kind === kind).length;
   return { state, add, count };
@@ -45,7 +45,7 @@ test("below feature level 9 the oldest event is dropped, as masters of 0.8 do", 
 test("the text of an event uses the singular only from feature level 9 on", () => {
   const texts = [8, 9].map((level) => {
     const { state } = logAtLevel(level);
-    applyCommand(state, { kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0], atMs: 0 });
+    applyMasterCommand(state, { kind: "createKeyspace", spec: specOf({ name: "main" }), shardIds: [0], atMs: 0 });
     return state.events.at(-1)?.text;
   });
   assert.deepEqual(texts, ["keyspace main: 1 shards of kv", "keyspace main: 1 shard of kv"]);

@@ -6,7 +6,7 @@
  */
 import { LIMITS } from "../../shared/limits.js";
 import type { MasterState } from "./state/state.js";
-import { supports } from "./state/supports.js";
+import { isFeatureEnabled } from "./state/supports.js";
 import type { EventRecord } from "./state/types.js";
 
 /**
@@ -30,7 +30,7 @@ const GROUPS: readonly { readonly keeps: number; readonly has: (event: EventReco
 export function appendToEventLog(state: MasterState, event: EventRecord): readonly EventRecord[] {
   const events = [...state.events, event];
   if (events.length <= LIMITS.eventRingEntriesMax) return events;
-  events.splice(supports(state, "commandsOf09") ? leastImportant(events) : 0, 1);
+  events.splice(isFeatureEnabled(state, "commandsOf09") ? leastImportant(events) : 0, 1);
   return events;
 }
 

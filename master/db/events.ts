@@ -4,14 +4,14 @@
  */
 
 import { pluralize } from "../../shared/text/count.js";
-import type { Command } from "./commands.js";
+import type { MasterCommand } from "./commands.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
-import type { CommandResult } from "./result.js";
+import type { MasterCommandResult } from "./result.js";
 import { isKeyspaceCommand, type KeyspaceCommand } from "./state/keyspaces.js";
 import { isRestoredKeyspaceCommand, type RestoredKeyspaceCommand } from "./state/restored-keyspaces.js";
 import type { SplitCommand } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
-import { supports } from "./state/supports.js";
+import { isFeatureEnabled } from "./state/supports.js";
 import type { HostRecord, Operation, Severity } from "./state/types.js";
 
 /** An event that has no sequence number in the event log yet. The field `event` holds the kind of the event. */
@@ -36,14 +36,14 @@ export interface StateBeforeCommand {
   readonly count: (count: number, noun: string) => string;
 }
 
-export function captureStateBeforeCommand(state: MasterState, command: Command): StateBeforeCommand {
+export function captureStateBeforeCommand(state: MasterState, command: MasterCommand): StateBeforeCommand {
   const hostId =
     command.kind === "registerHost" ? command.host.hostId : command.kind === "removeHost" ? command.hostId : "";
   const host = hostId === "" ? undefined : state.hosts.get(hostId);
   const ends = command.kind === "finishOperation" || command.kind === "cancelOperation";
   const operation = ends ? state.operations.get(command.operationId) : undefined;
   const hadKeyspace = command.kind === "createKeyspace" && state.keyspaces.has(command.spec.name);
-  return { host, operation, hadKeyspace, count: supports(state, "commandsOf09") ? pluralize : alwaysPlural };
+  return { host, operation, hadKeyspace, count: isFeatureEnabled(state, "commandsOf09") ? pluralize : alwaysPlural };
 }
 
 function alwaysPlural(count: number, noun: string): string {
@@ -51,8 +51,8 @@ function alwaysPlural(count: number, noun: string): string {
 }
 
 export function eventForCommand(
-  command: Command,
-  result: CommandResult,
+  command: MasterCommand,
+  result: MasterCommandResult,
   was: StateBeforeCommand,
 ): NewEvent | undefined {
   if (isRestoredKeyspaceCommand(command)) return restoredKeyspaceEvent(command, result, was);
@@ -120,7 +120,11 @@ export function eventForCommand(
   }
 }
 
-function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult, { count }: StateBeforeCommand): NewEvent | undefined {
+function keyspaceEvent(
+  c: KeyspaceCommand,
+  { id }: MasterCommandResult,
+  { count }: StateBeforeCommand,
+): NewEvent | undefined {
   switch (c.kind) {
     case "createKeyspace": {
       const text = `keyspace ${c.spec.name}: ${count(c.shardIds.length, "shard")} of ${c.spec.app}`;
@@ -161,7 +165,7 @@ export function eventForSplitCommand(c: SplitCommand, state: MasterState): NewEv
 
 function restoredKeyspaceEvent(
   c: RestoredKeyspaceCommand,
-  { id }: CommandResult,
+  { id }: MasterCommandResult,
   { count }: StateBeforeCommand,
 ): NewEvent | undefined {
   const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
@@ -172,7 +176,7 @@ function restoredKeyspaceEvent(
 }
 
 function hostEvent(
-  command: Extract<Command, { kind: "registerHost" }>,
+  command: Extract<MasterCommand, { kind: "registerHost" }>,
   was: HostRecord | undefined,
 ): NewEvent | undefined {
   const { host, atMs } = command;

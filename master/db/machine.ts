@@ -6,13 +6,13 @@
  */
 
 import { isOpError, OpError } from "../../shared/errors.js";
-import { FEATURE_LEVEL, newerVersionNeededMessage } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { type EncodedCommandResult, encodeResult } from "./result.js";
-import { encodeSnapshot, SnapshotDecoder, stateHash } from "./state/snapshot.js";
+import { type EncodedMasterCommandResult, encodeMasterCommandResult } from "./result.js";
+import { encodeMasterSnapshot, MasterSnapshotDecoder, stateHash } from "./state/snapshot.js";
 import { MasterState, type MasterView } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
-import { applyBytes } from "./update.js";
+import { applyEncodedMasterCommand } from "./update.js";
 
 interface Entry {
   readonly index: number;
@@ -37,10 +37,10 @@ export class MasterDb {
   }
 
   /** Returns one result per entry, in order. result.ts defines their encoding. */
-  update(entries: readonly Entry[]): readonly EncodedCommandResult[] {
+  update(entries: readonly Entry[]): readonly EncodedMasterCommandResult[] {
     this.#view = undefined;
     const results = entries.map((entry) => {
-      const result = encodeResult(applyBytes(this.#state, entry.cmd));
+      const result = encodeMasterCommandResult(applyEncodedMasterCommand(this.#state, entry.cmd));
       this.#checkLevel(this.#state);
       return result;
     });
@@ -61,7 +61,7 @@ export class MasterDb {
   }
 
   #checkLevel({ featureLevel }: MasterState): void {
-    if (featureLevel <= FEATURE_LEVEL) return;
+    if (featureLevel <= FEATURE_LEVEL_MAX) return;
     this.#refusal = new OpError("DL_ERR_VERSION", newerVersionNeededMessage(featureLevel));
     throw this.#refusal;
   }
@@ -96,7 +96,7 @@ export class MasterDb {
   // biome-ignore lint/style/noRestrictedGlobals: the signature is the engine's
   async saveSnapshot(prepared: unknown, sink: Sink, signal: AbortSignal): Promise<void> {
     // `prepared` is the result of prepareSnapshot, which the engine passes back as `unknown`, so the cast is safe.
-    for (const chunk of encodeSnapshot(prepared as MasterView)) {
+    for (const chunk of encodeMasterSnapshot(prepared as MasterView)) {
       signal.throwIfAborted();
       await sink.write(chunk);
     }
@@ -104,7 +104,7 @@ export class MasterDb {
 
   // biome-ignore lint/style/noRestrictedGlobals: the signature is the engine's
   async recoverFromSnapshot(source: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<void> {
-    const decoder = new SnapshotDecoder();
+    const decoder = new MasterSnapshotDecoder();
     try {
       for await (const chunk of source) {
         signal.throwIfAborted();

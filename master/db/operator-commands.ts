@@ -100,7 +100,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const OPERATOR_READERS: Readers = {
+export const OPERATOR_COMMAND_READERS: Readers = {
   drainHosts: (r) => ({
     kind: "drainHosts",
     hostIds: readHostIds(r),

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { confirm, facts, membership, open, withShard } from "../../test/kit/db/db-fixtures.js";
-import { applyCommand, type MasterState } from "./index.js";
+import { applyMasterCommand, type MasterState } from "./index.js";
 
-const code = (state: MasterState, command: Parameters<typeof applyCommand>[1]): string =>
-  applyCommand(state, command).code;
+const code = (state: MasterState, command: Parameters<typeof applyMasterCommand>[1]): string =>
+  applyMasterCommand(state, command).code;
 const lastEvent = (state: MasterState): string => {
   const event = state.events.at(-1);
   return `${event?.kind} ${event?.subject}: ${event?.text}`;
@@ -39,7 +39,7 @@ test("an acknowledged loss stays with the host until it is withdrawn", () => {
     code(state, { kind: "acknowledgeLoss", hostIds: ["h1"], acknowledged, reason: "fire", atMs: 20 });
   assert.equal(acknowledge(true), "ok");
   assert.equal(state.hosts.get("h1")?.acknowledgedAtMs, 20);
-  applyCommand(state, { kind: "registerHost", host: facts(1, { raftAddress: "elsewhere:1" }), atMs: 21 });
+  applyMasterCommand(state, { kind: "registerHost", host: facts(1, { raftAddress: "elsewhere:1" }), atMs: 21 });
   assert.equal(state.hosts.get("h1")?.acknowledgedAtMs, 20, "a registration keeps what operators said");
   assert.equal(acknowledge(false), "ok");
   assert.equal(state.hosts.get("h1")?.acknowledgedAtMs, 0);
@@ -50,7 +50,7 @@ test("cancel: recorded with reason and author; refused for a new shard and a hal
   const cancel = (operationId: number, holdUntilMs = 900) =>
     code(state, { kind: "cancelOperation", operationId, holdUntilMs, reason: "wrong host (by bob)", atMs: 30 });
   assert.equal(cancel(1), "DL_ERR_OPERATION_NOT_FOUND");
-  const { id } = applyCommand(state, open());
+  const { id } = applyMasterCommand(state, open());
   assert.equal(cancel(id), "ok");
   const ended = state.history.at(-1);
   assert.deepEqual([ended?.operationId, ended?.state, ended?.note], [id, "canceled", "wrong host (by bob)"]);
@@ -64,7 +64,7 @@ test("cancel: recorded with reason and author; refused for a new shard and a hal
     "DL_ERR_SHARD_NOT_FOUND",
   );
 
-  const second = applyCommand(state, open());
+  const second = applyMasterCommand(state, open());
   const newMember = state.operations.get(second.id)?.steps[0]?.targets[0]?.replicaId ?? 0;
   const four = [
     [1, "h1"],
@@ -72,7 +72,7 @@ test("cancel: recorded with reason and author; refused for a new shard and a hal
     [3, "h3"],
     [newMember, "h4"],
   ] as const;
-  applyCommand(state, confirm(membership(9, four)));
+  applyMasterCommand(state, confirm(membership(9, four)));
   assert.equal(cancel(second.id), "DL_ERR_REJECTED", "the new member votes already");
   assert.ok(state.operations.has(second.id));
 });

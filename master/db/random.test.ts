@@ -9,15 +9,15 @@ import { withRun } from "../../test/kit/byte-runs.js";
 import { confirm, create, facts, membership, settings, withShard } from "../../test/kit/db/db-fixtures.js";
 import { fc } from "../../test/kit/fast-check.js";
 import {
-  applyBytes,
-  applyCommand,
-  type Command,
-  DEFAULT_LIMITS,
-  decodeCommand,
-  encodeCommand,
-  encodeSnapshot,
+  applyEncodedMasterCommand,
+  applyMasterCommand,
+  DEFAULT_MASTER_LIMITS,
+  decodeMasterCommand,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
+  type MasterCommand,
+  MasterSnapshotDecoder,
   type MasterState,
-  SnapshotDecoder,
   stateHash,
 } from "./index.js";
 
@@ -55,7 +55,7 @@ const anyStep = fc.record({
   expectedCci: small,
 });
 const end = fc.constantFrom("open" as const, "done" as const, "canceled" as const, "failed" as const);
-const command: fc.Arbitrary<Command> = fc.oneof(
+const command: fc.Arbitrary<MasterCommand> = fc.oneof(
   fc.record({ kind: fc.constant("initDeployment" as const), deploymentId: fc.constantFrom(7, 8), atMs: small }),
   fc.record({
     kind: fc.constant("registerHost" as const),
@@ -268,7 +268,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     atMs: small,
   }),
   fc.record({ kind: fc.constant("observeReplicaIds" as const), highest: small }),
-  fc.record({ kind: fc.constant("setLimits" as const), limits: fc.constant(DEFAULT_LIMITS) }),
+  fc.record({ kind: fc.constant("setLimits" as const), limits: fc.constant(DEFAULT_MASTER_LIMITS) }),
   fc.record({ kind: fc.constant("setFeatureLevel" as const), level: small }),
   fc.record({
     kind: fc.constant("drainHosts" as const),
@@ -298,8 +298,8 @@ const command: fc.Arbitrary<Command> = fc.oneof(
 test("commands survive encoding and decoding", () => {
   fc.assert(
     fc.property(command, (c) => {
-      const bytes = encodeCommand(c);
-      assert.deepEqual(encodeCommand(decodeCommand(bytes)), bytes);
+      const bytes = encodeMasterCommand(c);
+      assert.deepEqual(encodeMasterCommand(decodeMasterCommand(bytes)), bytes);
     }),
   );
 });
@@ -307,26 +307,26 @@ test("commands survive encoding and decoding", () => {
 test("M8: apply is total: any bytes give a typed result; cut or altered commands never throw", () => {
   const state = withShard();
   fc.assert(
-    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(command.map(encodeCommand))), (bytes) => {
-      assert.equal(typeof applyBytes(state, bytes).code, "string");
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(command.map(encodeMasterCommand))), (bytes) => {
+      assert.equal(typeof applyEncodedMasterCommand(state, bytes).code, "string");
     }),
   );
   fc.assert(
     fc.property(command, fc.nat(), fc.integer({ min: 0, max: 255 }), (c, at, byte) => {
-      const bytes = encodeCommand(c);
+      const bytes = encodeMasterCommand(c);
       bytes[at % bytes.length] = byte;
-      assert.equal(typeof applyBytes(state, bytes).code, "string");
-      assert.equal(typeof applyBytes(state, bytes.subarray(0, at % bytes.length)).code, "string");
+      assert.equal(typeof applyEncodedMasterCommand(state, bytes).code, "string");
+      assert.equal(typeof applyEncodedMasterCommand(state, bytes.subarray(0, at % bytes.length)).code, "string");
     }),
     { numRuns: 500 },
   );
-  assert.equal(applyBytes(state, new Uint8Array([9, 0])).code, "DL_ERR_VERSION");
-  assert.equal(applyBytes(state, new Uint8Array([1, 200])).code, "DL_ERR_MALFORMED");
+  assert.equal(applyEncodedMasterCommand(state, new Uint8Array([9, 0])).code, "DL_ERR_VERSION");
+  assert.equal(applyEncodedMasterCommand(state, new Uint8Array([1, 200])).code, "DL_ERR_MALFORMED");
 });
 
 function restore(state: MasterState, chunkBytes: number): MasterState {
-  const decoder = new SnapshotDecoder();
-  for (const chunk of encodeSnapshot(state.view())) {
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) {
     assert.ok(chunk.length <= 64 * 1024);
     for (let at = 0; at < chunk.length; at += chunkBytes) decoder.push(chunk.subarray(at, at + chunkBytes));
   }
@@ -344,7 +344,7 @@ test("M8: replaying the log and restoring a snapshot at any point give equal has
         let restored = withShard();
         commands.forEach((c, i) => {
           if (i === at) restored = restore(restored, chunk);
-          assert.deepEqual(applyCommand(whole, c), applyBytes(restored, encodeCommand(c)));
+          assert.deepEqual(applyMasterCommand(whole, c), applyEncodedMasterCommand(restored, encodeMasterCommand(c)));
         });
         assert.equal(stateHash(restored.view()), stateHash(whole.view()));
         const back = restore(whole, 1_000);

@@ -60,7 +60,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const RECOVERY_READERS: Readers = {
+export const RECOVERY_COMMAND_READERS: Readers = {
   adoptShards: (r) => ({
     kind: "adoptShards",
     entries: readList(r, (from) => ({

@@ -2,7 +2,7 @@
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { type ErrorCode, isErrorCode } from "../../shared/errors.js";
 
-export interface CommandResult {
+export interface MasterCommandResult {
   readonly code: "ok" | ErrorCode;
   /**
    * Usually the id of a shard or operation (newly created or already existing), or 0 if there is no such id. Some
@@ -13,31 +13,34 @@ export interface CommandResult {
   readonly detail: string;
 }
 
-/** A `CommandResult` encoded as bytes. It has the same structure as the `Result` of a NodeHost state machine. */
-export interface EncodedCommandResult {
+/** A `MasterCommandResult` encoded as bytes. It has the same structure as the `Result` of a NodeHost state machine. */
+export interface EncodedMasterCommandResult {
   readonly value: number;
   readonly data: Uint8Array;
 }
 
 /** Returns the result of a command that succeeded. */
-export function ok(id = 0): CommandResult {
+export function okResult(id = 0): MasterCommandResult {
   return { code: "ok", id, detail: "" };
 }
 
 /** Returns the result of a command that shard 0 refuses, with the reason in `detail`. */
-export function refused(code: ErrorCode, detail: string, id = 0): CommandResult {
+export function refusedResult(code: ErrorCode, detail: string, id = 0): MasterCommandResult {
   return { code, id, detail };
 }
 
 /**
  * Encodes the result of a command for shard 0's state machine. The returned `value` is 1 for "ok" and 0 for a refusal.
  */
-export function encodeResult(result: CommandResult): EncodedCommandResult {
+export function encodeMasterCommandResult(result: MasterCommandResult): EncodedMasterCommandResult {
   const data = new ByteWriter(64).u64(result.id).text(result.code).text(result.detail).finish();
   return { value: result.code === "ok" ? 1 : 0, data };
 }
 
-export function decodeResult(result: { readonly value: number; readonly data?: Uint8Array }): CommandResult {
+export function decodeMasterCommandResult(result: {
+  readonly value: number;
+  readonly data?: Uint8Array;
+}): MasterCommandResult {
   if (result.data === undefined) throw new MalformedError("result of a master command without data");
   const r = new ByteReader(result.data);
   const id = r.u64();

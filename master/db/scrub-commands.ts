@@ -47,7 +47,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const SCRUB_READERS: Readers = {
+export const SCRUB_COMMAND_READERS: Readers = {
   quarantine: (r) => ({
     kind: "quarantine",
     shardId: r.u64(),

@@ -90,7 +90,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const SHARD_LIFECYCLE_READERS: Readers = {
+export const SHARD_LIFECYCLE_COMMAND_READERS: Readers = {
   recoverShards: (r) => ({
     kind: "recoverShards",
     entries: readList(r, (from) => ({

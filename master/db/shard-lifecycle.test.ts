@@ -4,23 +4,23 @@ import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import { confirm, create, membership, open, place, spec, THREE, withShard } from "../../test/kit/db/db-fixtures.js";
 import {
-  applyBytes,
-  type Command,
-  encodeCommand,
-  encodeSnapshot,
+  applyEncodedMasterCommand,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
+  type MasterCommand,
+  MasterSnapshotDecoder,
   type MasterState,
   type ShardToRecover,
-  SnapshotDecoder,
   stateHash,
 } from "./index.js";
 
-function recover(change: Partial<ShardToRecover> = {}): Command {
+function recover(change: Partial<ShardToRecover> = {}): MasterCommand {
   const entry = { shardId: 1, survivor: place(3, 3), lineage: 0, cci: 3, ...change };
   return { kind: "recoverShards", entries: [entry], lostHosts: ["h1", "h2", "gone"], reason: "fire", atMs: 50 };
 }
 
-function apply(state: MasterState, command: Command) {
-  return applyBytes(state, encodeCommand(command));
+function apply(state: MasterState, command: MasterCommand) {
+  return applyEncodedMasterCommand(state, encodeMasterCommand(command));
 }
 
 test("a recovery cancels planned operations, declares silent hosts as lost, and exists once", () => {
@@ -98,8 +98,8 @@ test("only deleted shards are forgotten; their keys and ids stay reserved, also 
   apply(state, { kind: "tombstoneShard", shardId: 2, reason: "", atMs: 9 });
   assert.equal(apply(state, { kind: "forgetShards", shardIds: [1, 2] }).id, 1);
   assert.deepEqual([state.shards.has(1), state.shards.has(2)], [true, false]);
-  const decoder = new SnapshotDecoder();
-  for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   const restored = decoder.finish();
   assert.equal(stateHash(restored.view()), stateHash(state.view()));
   for (const one of [state, restored]) {

@@ -1,6 +1,6 @@
 /** Applies commands to host records. */
 import type { HostId } from "../../shared/types/ids.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { hasValidIdLength } from "./state/check.js";
 import { LIST_ITEMS_MAX } from "./state/records.js";
 import type { MasterState } from "./state/state.js";
@@ -14,12 +14,12 @@ const PAST_DATA_SETS_MAX = 16;
  * report a new data set, for example after a disk failure. The planner then treats the replicas on the host's old data
  * set as lost.
  */
-export function registerHost(state: MasterState, host: HostFacts, atMs: number): CommandResult {
+export function registerHost(state: MasterState, host: HostFacts, atMs: number): MasterCommandResult {
   if (!hasValidIdLength(host.hostId) || !hasValidIdLength(host.dataSetId)) {
-    return refused("DL_ERR_INVALID_ARGUMENT", "host id and data set id need 1 to 256 characters");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "host id and data set id need 1 to 256 characters");
   }
   if (Object.keys(host.labels).length > LIST_ITEMS_MAX || host.apps.length > LIST_ITEMS_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", "too many labels or apps");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "too many labels or apps");
   }
   const known = state.hosts.get(host.hostId);
   if (known === undefined) {
@@ -36,11 +36,11 @@ export function registerHost(state: MasterState, host: HostFacts, atMs: number):
       admitted: true,
       registeredAtMs: atMs,
     });
-    return ok();
+    return okResult();
   }
-  if (known.removed) return refused("DL_ERR_HOST_REMOVED", host.hostId);
+  if (known.removed) return refusedResult("DL_ERR_HOST_REMOVED", host.hostId);
   if (known.pastDataSets.includes(host.dataSetId)) {
-    return refused(
+    return refusedResult(
       "DL_ERR_DATA_STALE",
       `data set ${host.dataSetId} of ${host.hostId} was replaced by ${known.dataSetId}`,
     );
@@ -48,24 +48,27 @@ export function registerHost(state: MasterState, host: HostFacts, atMs: number):
   if (known.dataSetId === host.dataSetId) {
     const now = host.incarnation;
     if (now.counter < known.incarnation.counter) {
-      return refused("DL_ERR_FENCED", `start ${now.counter} of ${host.hostId}, known is ${known.incarnation.counter}`);
+      return refusedResult(
+        "DL_ERR_FENCED",
+        `start ${now.counter} of ${host.hostId}, known is ${known.incarnation.counter}`,
+      );
     }
     if (now.counter === known.incarnation.counter && now.nonce !== known.incarnation.nonce) {
-      return refused("DL_ERR_HOST_CLONED", `${host.hostId} runs twice with start counter ${now.counter}`);
+      return refusedResult("DL_ERR_HOST_CLONED", `${host.hostId} runs twice with start counter ${now.counter}`);
     }
     state.hosts.set(host.hostId, { ...known, ...host });
-    return ok();
+    return okResult();
   }
   const pastDataSets = [...known.pastDataSets, known.dataSetId].slice(-PAST_DATA_SETS_MAX);
   state.hosts.set(host.hostId, { ...known, ...host, pastDataSets });
-  return ok();
+  return okResult();
 }
 
 /** Applies `change` to the host's record. It is refused if the host is unknown or removed. */
-export function updateHostRecord(state: MasterState, hostId: HostId, change: Partial<HostRecord>): CommandResult {
+export function updateHostRecord(state: MasterState, hostId: HostId, change: Partial<HostRecord>): MasterCommandResult {
   const known = state.hosts.get(hostId);
-  if (known === undefined) return refused("DL_ERR_HOST_NOT_FOUND", hostId);
-  if (known.removed) return refused("DL_ERR_HOST_REMOVED", hostId);
+  if (known === undefined) return refusedResult("DL_ERR_HOST_NOT_FOUND", hostId);
+  if (known.removed) return refusedResult("DL_ERR_HOST_REMOVED", hostId);
   state.hosts.set(hostId, { ...known, ...change });
-  return ok();
+  return okResult();
 }

@@ -4,13 +4,13 @@
  * Invariants: a shard belongs to at most one slot range of one keyspace. A range is assigned its shard only once, by
  * the same command that creates the shard, so that two masters never create two shards for one range.
  */
-import { SLOTS } from "../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { type CommandResult, ok, refused } from "./result.js";
-import { specProblem } from "./state/check.js";
-import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
+import { whyShardSpecIsInvalid } from "./state/check.js";
+import { keepOnlyKeyspaceAsDefault } from "./state/default-keyspace.js";
 import {
-  equalRanges,
+  divideSlotsEvenly,
   growthSettingsOf,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceCommand,
@@ -22,11 +22,11 @@ import { pruneSplits } from "./state/split-outcome.js";
 import { findRetiringSplit, retiredShardsOf } from "./state/splits.js";
 import type { MasterState } from "./state/state.js";
 import { moveOperationToHistory } from "./update-operations.js";
-import { createShard, sameSpec, tombstoneShard, updateSpec } from "./update-shards.js";
+import { createShard, isSameShardSpec, tombstoneShard, updateSpec } from "./update-shards.js";
 
 type Of<K extends KeyspaceCommand["kind"]> = Extract<KeyspaceCommand, { readonly kind: K }>;
 
-export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): CommandResult {
+export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): MasterCommandResult {
   switch (c.kind) {
     case "createKeyspace":
       return createKeyspace(state, c);
@@ -39,26 +39,26 @@ export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): Co
   }
 }
 
-function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandResult {
+function createKeyspace(state: MasterState, c: Of<"createKeyspace">): MasterCommandResult {
   const { spec, shardIds, atMs } = c;
   const { name } = spec;
   const known = state.keyspaces.get(name);
   if (known !== undefined) {
-    return isAsWanted(state, known, c) ? ok() : refused("DL_ERR_KEYSPACE_EXISTS", name);
+    return isAsWanted(state, known, c) ? okResult() : refusedResult("DL_ERR_KEYSPACE_EXISTS", name);
   }
-  const problem = name === "" ? "the keyspace needs a name" : specProblem(spec);
-  if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
+  const problem = name === "" ? "the keyspace needs a name" : whyShardSpecIsInvalid(spec);
+  if (problem !== undefined) return refusedResult("DL_ERR_INVALID_ARGUMENT", problem);
   if (shardIds.length < 1 || shardIds.length > KEYSPACE_SHARDS_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${shardIds.length} shards, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `${shardIds.length} shards, expected 1 to ${KEYSPACE_SHARDS_MAX}`);
   }
   const refusal = givenShardsProblem(state, spec.app, shardIds);
   if (refusal !== undefined) return refusal;
   const ranges = rangesOf(state, shardIds);
   if (ranges === undefined) {
     const what = "the shards come from a keyspace with unequal ranges: name all of them, in the order of their slots";
-    return refused("DL_ERR_INVALID_ARGUMENT", what);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", what);
   }
-  rememberOnlyKeyspace(state);
+  keepOnlyKeyspaceAsDefault(state);
   const record: KeyspaceRecord = { name, spec, ranges, createdAtMs: atMs };
   const growth = {
     ...growthSettingsOf(record),
@@ -72,7 +72,7 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
   state.keyspaces.set(name, needsGrowth ? { ...record, growth } : record);
   for (const shardId of shardIds) state.formerSlots.delete(shardId);
   takeAncestors(state, name, shardIds);
-  return ok();
+  return okResult();
 }
 
 /**
@@ -81,7 +81,7 @@ function createKeyspace(state: MasterState, c: Of<"createKeyspace">): CommandRes
  * every slot exactly once, in order.
  */
 function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): SlotRange[] | undefined {
-  if (!shardIds.some((shardId) => formerSlots.has(shardId))) return equalRanges(shardIds);
+  if (!shardIds.some((shardId) => formerSlots.has(shardId))) return divideSlotsEvenly(shardIds);
   const ranges: SlotRange[] = [];
   let firstSlot = 0;
   for (const shardId of shardIds) {
@@ -90,7 +90,7 @@ function rangesOf({ formerSlots }: MasterState, shardIds: readonly ShardId[]): S
     ranges.push({ firstSlot, shardId });
     firstSlot = former.lastSlot + 1;
   }
-  return firstSlot === SLOTS ? ranges : undefined;
+  return firstSlot === KEYSPACE_SLOT_COUNT ? ranges : undefined;
 }
 
 /**
@@ -125,37 +125,46 @@ function isAsWanted(
   const isCount = isAuto
     ? wasCreatedAuto || wanted === "auto"
     : shardIds.length === createdShards || shardIds.length === wanted;
-  return sameSpec(known.spec, spec) && isCount && shardIds.every(isOwn);
+  return isSameShardSpec(known.spec, spec) && isCount && shardIds.every(isOwn);
 }
 
-function givenShardsProblem(state: MasterState, app: string, shardIds: readonly ShardId[]): CommandResult | undefined {
+function givenShardsProblem(
+  state: MasterState,
+  app: string,
+  shardIds: readonly ShardId[],
+): MasterCommandResult | undefined {
   const given = shardIds.filter((shardId) => shardId !== 0);
   if (given.length === 0) return undefined;
-  if (given.length !== new Set(given).size) return refused("DL_ERR_INVALID_ARGUMENT", "a shard is given twice");
+  if (given.length !== new Set(given).size) return refusedResult("DL_ERR_INVALID_ARGUMENT", "a shard is given twice");
   for (const shardId of given) {
     const shard = state.shards.get(shardId);
-    if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
-    if (findRetiringSplit(state, shardId)) return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
+    if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+    if (findRetiringSplit(state, shardId))
+      return refusedResult("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} is retired`);
     if (shard.spec.app !== app) {
-      return refused("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} has app ${shard.spec.app}, the keyspace ${app}`);
+      return refusedResult(
+        "DL_ERR_INVALID_ARGUMENT",
+        `shard ${shardId} has app ${shard.spec.app}, the keyspace ${app}`,
+      );
     }
   }
   const wanted = new Set(given);
   for (const { name, ranges } of state.keyspaces.values()) {
     const taken = ranges.find(({ shardId }) => wanted.has(shardId));
     if (taken === undefined) continue;
-    return refused("DL_ERR_INVALID_ARGUMENT", `shard ${taken.shardId} belongs to keyspace ${name}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `shard ${taken.shardId} belongs to keyspace ${name}`);
   }
   return undefined;
 }
 
-function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): CommandResult {
+function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): MasterCommandResult {
   const keyspace = state.keyspaces.get(c.keyspace);
-  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   const at = keyspace.ranges.findIndex(({ firstSlot }) => firstSlot === c.firstSlot);
   const range = keyspace.ranges[at];
-  if (range === undefined) return refused("DL_ERR_REJECTED", `no range of ${c.keyspace} begins at slot ${c.firstSlot}`);
-  if (range.shardId !== 0) return ok(range.shardId);
+  if (range === undefined)
+    return refusedResult("DL_ERR_REJECTED", `no range of ${c.keyspace} begins at slot ${c.firstSlot}`);
+  if (range.shardId !== 0) return okResult(range.shardId);
   const ownName = `${c.keyspace}-${at + 1}`;
   // If the name is taken, the shard stays unnamed. The keyspace refers to its shards by id, so it needs no name.
   const spec = { ...keyspace.spec, name: state.names.has(ownName) ? "" : ownName };
@@ -166,29 +175,29 @@ function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): 
   return made;
 }
 
-function changeKeyspace(state: MasterState, c: Of<"changeKeyspace">): CommandResult {
+function changeKeyspace(state: MasterState, c: Of<"changeKeyspace">): MasterCommandResult {
   const keyspace = state.keyspaces.get(c.keyspace);
-  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   const shards = shardIdsOf(state, keyspace).flatMap((shardId) => state.shards.get(shardId) ?? []);
   for (const { spec } of [keyspace, ...shards]) {
-    const problem = specProblem({ ...spec, ...c.members });
-    if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", `${spec.name}: ${problem}`);
+    const problem = whyShardSpecIsInvalid({ ...spec, ...c.members });
+    if (problem !== undefined) return refusedResult("DL_ERR_INVALID_ARGUMENT", `${spec.name}: ${problem}`);
   }
   state.keyspaces.set(c.keyspace, { ...keyspace, spec: { ...keyspace.spec, ...c.members } });
   for (const { shardId, spec } of shards) updateSpec(state, shardId, { ...spec, ...c.members });
-  return ok();
+  return okResult();
 }
 
-function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandResult {
+function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): MasterCommandResult {
   const keyspace = state.keyspaces.get(c.keyspace);
-  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   state.keyspaces.delete(c.keyspace);
   if (!c.deletesShards) return releaseShards(state, keyspace, c.atMs);
   for (const shardId of shardIdsOf(state, keyspace)) {
     tombstoneShard(state, { kind: "tombstoneShard", shardId, reason: c.reason, atMs: c.atMs });
   }
   pruneSplits(state);
-  return ok();
+  return okResult();
 }
 
 /** Returns the ids of all shards of the keyspace, including those that a split has retired. */
@@ -197,7 +206,7 @@ function shardIdsOf(state: MasterState, { name, ranges }: KeyspaceRecord): Shard
 }
 
 /** Turns the shards of a deleted keyspace into ordinary shards. */
-function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: number): CommandResult {
+function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: number): MasterCommandResult {
   for (const split of [...state.splits.values()]) {
     if (split.keyspace !== keyspace.name) continue;
     state.splits.set(split.shardId, { ...split, keyspace: "" });
@@ -206,10 +215,10 @@ function releaseShards(state: MasterState, keyspace: KeyspaceRecord, atMs: numbe
     moveOperationToHistory(state, operation, { state: "canceled", note: "the keyspace is deleted", atMs });
     state.putShard({ ...shard, operationId: 0 });
   }
-  const equal = equalRanges(keyspace.ranges.map(({ shardId }) => shardId));
-  if (keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot)) return ok();
+  const equal = divideSlotsEvenly(keyspace.ranges.map(({ shardId }) => shardId));
+  if (keyspace.ranges.every(({ firstSlot }, at) => firstSlot === equal[at]?.firstSlot)) return okResult();
   for (const [shardId, { firstSlot, lastSlot }] of slotRangesOfKeyspace(keyspace)) {
     if (shardId !== 0) state.formerSlots.set(shardId, { firstSlot, lastSlot });
   }
-  return ok();
+  return okResult();
 }

@@ -4,17 +4,17 @@
  * docs/internals/testing.md).
  */
 
-import type { Command } from "./commands.js";
-import { NEW_REPLICA } from "./commands.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import type { MasterCommand } from "./commands.js";
+import { NEW_REPLICA_PLACEHOLDER_ID } from "./commands.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
 import { abortSplit } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import type { Operation, OperationNote, OperationStep, ReplicaLocation, ShardRecord } from "./state/types.js";
 
-type Open = Extract<Command, { readonly kind: "openOperation" }>;
-type Advance = Extract<Command, { readonly kind: "advanceOperation" }>;
-type Finish = Extract<Command, { readonly kind: "finishOperation" }>;
+type Open = Extract<MasterCommand, { readonly kind: "openOperation" }>;
+type Advance = Extract<MasterCommand, { readonly kind: "advanceOperation" }>;
+type Finish = Extract<MasterCommand, { readonly kind: "finishOperation" }>;
 
 const STEPS_MAX = 16;
 const NOTES_MAX = 32;
@@ -28,31 +28,35 @@ export function newOperation(what: NewOperation, atMs: number): Operation {
   return { ...what, ...first, createdAtMs: atMs, updatedAtMs: atMs };
 }
 
-export function openOperation(state: MasterState, c: Open): CommandResult {
+export function openOperation(state: MasterState, c: Open): MasterCommandResult {
   const shard = state.shards.get(c.shardId);
-  if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
+  if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
   if (shard.operationId !== 0) {
-    return refused("DL_ERR_OPERATION_OPEN", `operation ${shard.operationId} of shard ${c.shardId}`, shard.operationId);
+    return refusedResult(
+      "DL_ERR_OPERATION_OPEN",
+      `operation ${shard.operationId} of shard ${c.shardId}`,
+      shard.operationId,
+    );
   }
   const m = shard.confirmed;
   if (m === undefined || m.lineage !== c.lineage || m.configChangeIndex !== c.cci) {
-    return refused("DL_ERR_FENCED", `shard ${c.shardId} is not at lineage ${c.lineage}, membership ${c.cci}`);
+    return refusedResult("DL_ERR_FENCED", `shard ${c.shardId} is not at lineage ${c.lineage}, membership ${c.cci}`);
   }
   const problem = stepsProblem(state, c);
   if (problem !== undefined) return problem;
 
-  const fresh = c.steps.some((s) => s.targets.some((t) => t.replicaId === NEW_REPLICA));
+  const fresh = c.steps.some((s) => s.targets.some((t) => t.replicaId === NEW_REPLICA_PLACEHOLDER_ID));
   const newId = state.nextReplicaId;
   if (fresh) state.nextReplicaId += 1;
   const settle = (t: ReplicaLocation): ReplicaLocation =>
-    t.replicaId === NEW_REPLICA ? { ...t, replicaId: newId } : t;
+    t.replicaId === NEW_REPLICA_PLACEHOLDER_ID ? { ...t, replicaId: newId } : t;
   const steps = c.steps.map((s, i) => ({ ...expecting(s, i === 0 ? c : NOTHING), targets: s.targets.map(settle) }));
   const { operation: kind, shardId, reason } = c;
   const what = { operationId: state.nextOperationId, kind, shardId, reason: truncateCommandText(reason), steps };
   const operation = newOperation(what, c.atMs);
   state.nextOperationId += 1;
   state.putShard(withDataSets({ ...shard, operationId: operation.operationId }, steps), operation);
-  return ok(operation.operationId);
+  return okResult(operation.operationId);
 }
 
 const NOTHING = { lineage: 0, cci: 0 } as const;
@@ -74,44 +78,50 @@ function withDataSets(shard: ShardRecord, steps: readonly OperationStep[]): Shar
   return { ...shard, dataSets };
 }
 
-function stepsProblem(state: MasterState, c: Open): CommandResult | undefined {
-  if (c.operation === "create") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is created by createShard");
-  if (c.operation === "recover") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is recovered by recoverShards");
-  if (c.operation === "split") return refused("DL_ERR_INVALID_ARGUMENT", "a shard is split by beginSplit");
+function stepsProblem(state: MasterState, c: Open): MasterCommandResult | undefined {
+  if (c.operation === "create") return refusedResult("DL_ERR_INVALID_ARGUMENT", "a shard is created by createShard");
+  if (c.operation === "recover")
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "a shard is recovered by recoverShards");
+  if (c.operation === "split") return refusedResult("DL_ERR_INVALID_ARGUMENT", "a shard is split by beginSplit");
   if (c.steps.length < 1 || c.steps.length > STEPS_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${c.steps.length} steps, expected 1 to ${STEPS_MAX}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `${c.steps.length} steps, expected 1 to ${STEPS_MAX}`);
   }
   for (const step of c.steps) {
     const target = step.targets[0];
     if (step.kind === "create" || target === undefined || step.targets.length !== 1) {
-      return refused("DL_ERR_INVALID_ARGUMENT", `step ${step.kind} with ${step.targets.length} targets`);
+      return refusedResult("DL_ERR_INVALID_ARGUMENT", `step ${step.kind} with ${step.targets.length} targets`);
     }
     if (step.kind === "remove") {
-      if (target.replicaId === NEW_REPLICA) return refused("DL_ERR_INVALID_ARGUMENT", "remove of no replica");
+      if (target.replicaId === NEW_REPLICA_PLACEHOLDER_ID)
+        return refusedResult("DL_ERR_INVALID_ARGUMENT", "remove of no replica");
       continue;
     }
     const host = state.hosts.get(target.hostId);
-    if (host === undefined) return refused("DL_ERR_HOST_NOT_FOUND", target.hostId);
-    if (host.removed) return refused("DL_ERR_HOST_REMOVED", target.hostId);
-    if (host.dataSetId !== target.dataSetId) return refused("DL_ERR_FENCED", `${target.hostId} has another data set`);
+    if (host === undefined) return refusedResult("DL_ERR_HOST_NOT_FOUND", target.hostId);
+    if (host.removed) return refusedResult("DL_ERR_HOST_REMOVED", target.hostId);
+    if (host.dataSetId !== target.dataSetId)
+      return refusedResult("DL_ERR_FENCED", `${target.hostId} has another data set`);
   }
   return undefined;
 }
 
-export function advanceOperation(state: MasterState, c: Advance): CommandResult {
+export function advanceOperation(state: MasterState, c: Advance): MasterCommandResult {
   const operation = state.operations.get(c.operationId);
-  if (operation === undefined) return refused("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
+  if (operation === undefined) return refusedResult("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
   if (operation.step !== c.fromStep || operation.attempt !== c.fromAttempt) {
-    return refused(
+    return refusedResult(
       "DL_ERR_FENCED",
       `operation ${c.operationId} is at step ${operation.step}, try ${operation.attempt}`,
     );
   }
   if (c.toStep < c.fromStep || c.toStep >= operation.steps.length) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `from step ${c.fromStep} to ${c.toStep} of ${operation.steps.length}`);
+    return refusedResult(
+      "DL_ERR_INVALID_ARGUMENT",
+      `from step ${c.fromStep} to ${c.toStep} of ${operation.steps.length}`,
+    );
   }
   const shard = state.shards.get(operation.shardId);
-  if (shard === undefined) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${operation.shardId}`);
+  if (shard === undefined) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${operation.shardId}`);
   const next: Operation = {
     ...operation,
     steps: operation.steps.map((s, i) => (i === c.toStep ? expecting(s, c) : s)),
@@ -123,21 +133,21 @@ export function advanceOperation(state: MasterState, c: Advance): CommandResult 
     history: noted(operation, c.atMs, c.note),
   };
   state.putShard(shard, next);
-  return ok(c.operationId);
+  return okResult(c.operationId);
 }
 
-export function finishOperation(state: MasterState, c: Finish): CommandResult {
+export function finishOperation(state: MasterState, c: Finish): MasterCommandResult {
   const operation = state.operations.get(c.operationId);
-  if (operation === undefined) return refused("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
-  if (c.state === "open") return refused("DL_ERR_INVALID_ARGUMENT", "an operation cannot end as open");
+  if (operation === undefined) return refusedResult("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
+  if (c.state === "open") return refusedResult("DL_ERR_INVALID_ARGUMENT", "an operation cannot end as open");
   if (operation.step !== c.fromStep) {
-    return refused("DL_ERR_FENCED", `operation ${c.operationId} is at step ${operation.step}`);
+    return refusedResult("DL_ERR_FENCED", `operation ${c.operationId} is at step ${operation.step}`);
   }
   const shard = state.shards.get(operation.shardId);
-  if (shard === undefined) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${operation.shardId}`);
+  if (shard === undefined) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${operation.shardId}`);
   moveOperationToHistory(state, operation, c);
   state.putShard({ ...shard, operationId: 0, failure: failureAfter(shard, operation, c) });
-  return ok(c.operationId);
+  return okResult(c.operationId);
 }
 
 function failureAfter(shard: ShardRecord, operation: Operation, c: Finish): ShardRecord["failure"] {

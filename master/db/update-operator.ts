@@ -1,14 +1,14 @@
 /** Applies the commands for admin requests, which operator-commands.ts defines. */
 import type { HostId } from "../../shared/types/ids.js";
 import type { OperatorCommand } from "./operator-commands.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
 import type { MasterState } from "./state/state.js";
 import type { HostRecord } from "./state/types.js";
 import { updateHostRecord } from "./update-hosts.js";
 import { moveOperationToHistory, stepTargetOf } from "./update-operations.js";
 
-export function applyOperatorCommand(state: MasterState, c: OperatorCommand): CommandResult {
+export function applyOperatorCommand(state: MasterState, c: OperatorCommand): MasterCommandResult {
   switch (c.kind) {
     case "drainHosts":
       return updateAll(state, c.hostIds, (host) => drainingFieldsOf(state, host, c.draining, c.atMs));
@@ -18,18 +18,18 @@ export function applyOperatorCommand(state: MasterState, c: OperatorCommand): Co
     }
     case "setScheduler":
       state.scheduler = { paused: c.paused, reason: truncateCommandText(c.reason), changedAtMs: c.atMs };
-      return ok();
+      return okResult();
     case "cancelOperation":
       return cancelOperation(state, c);
     case "holdShard": {
       const shard = state.shards.get(c.shardId);
-      if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
+      if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
       state.putShard({
         ...shard,
         holdUntilMs: c.untilMs,
         holdReason: c.untilMs === 0 ? "" : truncateCommandText(c.reason),
       });
-      return ok(c.shardId);
+      return okResult(c.shardId);
     }
   }
 }
@@ -54,17 +54,17 @@ function updateAll(
   state: MasterState,
   hostIds: readonly HostId[],
   change: (host: HostRecord) => Partial<HostRecord>,
-): CommandResult {
+): MasterCommandResult {
   for (const hostId of hostIds) {
     const host = state.hosts.get(hostId);
-    if (host === undefined) return refused("DL_ERR_HOST_NOT_FOUND", hostId);
-    if (host.removed) return refused("DL_ERR_HOST_REMOVED", hostId);
+    if (host === undefined) return refusedResult("DL_ERR_HOST_NOT_FOUND", hostId);
+    if (host.removed) return refusedResult("DL_ERR_HOST_REMOVED", hostId);
   }
   for (const hostId of hostIds) {
     const host = state.hosts.get(hostId);
     if (host !== undefined) updateHostRecord(state, hostId, change(host));
   }
-  return ok();
+  return okResult();
 }
 
 /**
@@ -74,25 +74,25 @@ function updateAll(
 function cancelOperation(
   state: MasterState,
   c: Extract<OperatorCommand, { readonly kind: "cancelOperation" }>,
-): CommandResult {
+): MasterCommandResult {
   const operation = state.operations.get(c.operationId);
   const shard = operation === undefined ? undefined : state.shards.get(operation.shardId);
   if (operation === undefined || shard === undefined) {
-    return refused("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
+    return refusedResult("DL_ERR_OPERATION_NOT_FOUND", `operation ${c.operationId}`);
   }
   if (operation.kind === "create") {
-    return refused("DL_ERR_REJECTED", `operation ${c.operationId} makes a new shard: delete the shard instead`);
+    return refusedResult("DL_ERR_REJECTED", `operation ${c.operationId} makes a new shard: delete the shard instead`);
   }
   if (operation.kind === "split" && state.splits.get(shard.shardId)?.stage === "published") {
-    return refused("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
+    return refusedResult("DL_ERR_REJECTED", `operation ${c.operationId}: the new shards have the slots already`);
   }
   const newMember = stepTargetOf(operation, "promote");
   if (newMember !== undefined && shard.confirmed?.voters.has(newMember.replicaId) === true) {
     const what = `replica ${newMember.replicaId} votes already, only the old one is still to go`;
-    return refused("DL_ERR_REJECTED", `operation ${c.operationId}: ${what}`);
+    return refusedResult("DL_ERR_REJECTED", `operation ${c.operationId}: ${what}`);
   }
   moveOperationToHistory(state, operation, { state: "canceled", note: c.reason, atMs: c.atMs });
   const hold = c.holdUntilMs === 0 ? {} : { holdUntilMs: c.holdUntilMs, holdReason: truncateCommandText(c.reason) };
   state.putShard({ ...shard, operationId: 0, ...hold });
-  return ok(c.operationId);
+  return okResult(c.operationId);
 }

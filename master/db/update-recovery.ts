@@ -6,32 +6,35 @@
  */
 
 import type { RecoveryCommand } from "./recovery-commands.js";
-import { type CommandResult, ok, refused } from "./result.js";
-import { isReplicaId, specProblem } from "./state/check.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
+import { isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
 import type { MasterState } from "./state/state.js";
 import type { ShardRecord } from "./state/types.js";
 import { highestReplicaId } from "./update-shards.js";
 
 type AdoptShards = Extract<RecoveryCommand, { readonly kind: "adoptShards" }>;
 
-export function applyRecoveryCommand(state: MasterState, c: RecoveryCommand): CommandResult {
+export function applyRecoveryCommand(state: MasterState, c: RecoveryCommand): MasterCommandResult {
   if (c.kind === "adoptShards") return adoptShards(state, c);
   if (c.lineage < state.confirmedLineage) {
-    return refused("DL_ERR_REJECTED", `lineage ${state.confirmedLineage} is confirmed, ${c.lineage} is older`);
+    return refusedResult("DL_ERR_REJECTED", `lineage ${state.confirmedLineage} is confirmed, ${c.lineage} is older`);
   }
   state.confirmedLineage = c.lineage;
-  return ok(c.lineage);
+  return okResult(c.lineage);
 }
 
 /** Records the reported shards, skipping known and invalid ones. The result's `id` is the number of adopted shards. */
-function adoptShards(state: MasterState, { entries, highestShardId, atMs: createdAtMs }: AdoptShards): CommandResult {
+function adoptShards(
+  state: MasterState,
+  { entries, highestShardId, atMs: createdAtMs }: AdoptShards,
+): MasterCommandResult {
   let adopted = 0;
   if (isReplicaId(highestShardId)) state.nextShardId = Math.max(state.nextShardId, highestShardId + 1);
   for (const { shardId, spec, membership } of entries) {
     const highest = highestReplicaId(membership);
     // `isReplicaId` also checks shard ids, because both kinds of id have the same limit. Without this check, one wrong
     // report with a huge id could exhaust `nextShardId`.
-    if (!isReplicaId(shardId) || !isReplicaId(highest) || specProblem(spec) !== undefined) continue;
+    if (!isReplicaId(shardId) || !isReplicaId(highest) || whyShardSpecIsInvalid(spec) !== undefined) continue;
     if (state.shards.get(shardId) !== undefined) continue;
     state.nextShardId = Math.max(state.nextShardId, shardId + 1);
     state.nextReplicaId = Math.max(state.nextReplicaId, highest + 1);
@@ -54,5 +57,5 @@ function adoptShards(state: MasterState, { entries, highestShardId, atMs: create
     state.putShard(shard);
     adopted += 1;
   }
-  return ok(adopted);
+  return okResult(adopted);
 }

@@ -1,26 +1,26 @@
 /** Applies the commands that restore a backup into a new keyspace or shard (see restored-keyspaces.ts). */
 
-import { type CommandResult, ok, refused } from "./result.js";
-import { hasValidIdLength, specProblem } from "./state/check.js";
-import { rememberOnlyKeyspace } from "./state/default-keyspace.js";
-import { areValidRangeStarts, equalRanges, growthSettingsOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
+import { hasValidIdLength, whyShardSpecIsInvalid } from "./state/check.js";
+import { keepOnlyKeyspaceAsDefault } from "./state/default-keyspace.js";
+import { areValidRangeStarts, divideSlotsEvenly, growthSettingsOf, KEYSPACE_SHARDS_MAX } from "./state/keyspaces.js";
 import {
+  clientKeyForRestore,
   isRestoring,
   keyspaceRestoreStateOf,
   type RestoredKeyspaceCommand,
-  restoreClientKey,
 } from "./state/restored-keyspaces.js";
 import type { MasterState } from "./state/state.js";
 
 type Of<K extends RestoredKeyspaceCommand["kind"]> = Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
 
-export function applyRestoredKeyspaceCommand(state: MasterState, c: RestoredKeyspaceCommand): CommandResult {
+export function applyRestoredKeyspaceCommand(state: MasterState, c: RestoredKeyspaceCommand): MasterCommandResult {
   if (c.kind === "createCopy") return createCopy(state, c);
   return c.kind === "finishCopy" ? finishCopy(state, c) : promoteCopy(state, c);
 }
 
 /** Creates the shards into which a backup is restored. The result's `id` is the id of the first shard. */
-function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
+function createCopy(state: MasterState, c: Of<"createCopy">): MasterCommandResult {
   const { spec, places, isKeyspace, source, atMs } = c;
   const refusal = createProblem(state, c);
   if (refusal !== undefined) return refusal;
@@ -29,7 +29,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     const replicaId = state.nextReplicaId++;
     state.putShard({
       shardId,
-      clientKey: restoreClientKey(source, shardId),
+      clientKey: clientKeyForRestore(source, shardId),
       spec: { ...spec, name: freeName(state, places.length === 1 ? spec.name : `${spec.name}-${at + 1}`) },
       specRevision: state.revision,
       bootstrap: [{ ...place, replicaId }],
@@ -45,7 +45,7 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
     return shardId;
   });
   const { name } = spec;
-  const ranges = equalRanges(shardIds).map((range, at) => ({
+  const ranges = divideSlotsEvenly(shardIds).map((range, at) => ({
     ...range,
     firstSlot: c.firstSlots?.[at] ?? range.firstSlot,
   }));
@@ -55,28 +55,29 @@ function createCopy(state: MasterState, c: Of<"createCopy">): CommandResult {
   // restoring wrong ranges from it.
   if (isKeyspace)
     state.keyspaces.set(name, c.firstSlots === undefined ? record : { ...record, growth: growthSettingsOf(record) });
-  return ok(shardIds[0]);
+  return okResult(shardIds[0]);
 }
 
-function createProblem(state: MasterState, c: Of<"createCopy">): CommandResult | undefined {
+function createProblem(state: MasterState, c: Of<"createCopy">): MasterCommandResult | undefined {
   const { spec, places, isKeyspace, source } = c;
   const { name } = spec;
-  if (isKeyspace && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
-  if (!isKeyspace && state.names.has(name)) return refused("DL_ERR_SHARD_EXISTS", `a shard has the name ${name}`);
-  const problem = name === "" || !hasValidIdLength(source) ? "the copy needs a name and a source" : specProblem(spec);
-  if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
+  if (isKeyspace && state.keyspaces.has(name)) return refusedResult("DL_ERR_KEYSPACE_EXISTS", name);
+  if (!isKeyspace && state.names.has(name)) return refusedResult("DL_ERR_SHARD_EXISTS", `a shard has the name ${name}`);
+  const problem =
+    name === "" || !hasValidIdLength(source) ? "the copy needs a name and a source" : whyShardSpecIsInvalid(spec);
+  if (problem !== undefined) return refusedResult("DL_ERR_INVALID_ARGUMENT", problem);
   const most = isKeyspace ? KEYSPACE_SHARDS_MAX : 1;
   if (places.length < 1 || places.length > most) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${places.length} shards, expected 1 to ${most}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `${places.length} shards, expected 1 to ${most}`);
   }
   if (c.firstSlots !== undefined && (c.firstSlots.length !== places.length || !areValidRangeStarts(c.firstSlots))) {
-    return refused("DL_ERR_INVALID_ARGUMENT", "each shard needs a first slot, and they must rise from 0");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "each shard needs a first slot, and they must rise from 0");
   }
   const unfit = places.find(({ hostId, dataSetId }) => {
     const host = state.hosts.get(hostId);
     return host?.dataSetId !== dataSetId || !host.admitted || !host.apps.includes(spec.app);
   });
-  return unfit && refused("DL_ERR_NOT_PLACEABLE", `${unfit.hostId} cannot take a replica of app ${spec.app}`);
+  return unfit && refusedResult("DL_ERR_NOT_PLACEABLE", `${unfit.hostId} cannot take a replica of app ${spec.app}`);
 }
 
 /** Returns `name`, or "" if another shard has it. A keyspace refers to its shards by id, so they need no name. */
@@ -85,32 +86,32 @@ function freeName(state: MasterState, name: string): string {
 }
 
 /** Marks a restore as complete. The result's `id` is the number of shards that were still being restored. */
-function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): CommandResult {
+function finishCopy(state: MasterState, { shardId }: Of<"finishCopy">): MasterCommandResult {
   const keyspace = [...state.keyspaces.values()].find(({ ranges }) => ranges[0]?.shardId === shardId);
   const shards = (keyspace?.ranges ?? [{ shardId }]).flatMap((range) => state.shards.get(range.shardId) ?? []);
   if (shards.length === 0 || shards.some(({ tombstone, confirmed }) => tombstone || confirmed === undefined)) {
-    return refused("DL_ERR_REJECTED", `the copy with shard ${shardId} is deleted, or lacks data`);
+    return refusedResult("DL_ERR_REJECTED", `the copy with shard ${shardId} is deleted, or lacks data`);
   }
   const restoring = shards.filter(isRestoring);
   for (const shard of restoring) state.putShard({ ...shard, clientKey: "" });
   // Store a new record with the same content, because the masters' published registry detects changes by comparing
   // object identity.
   if (keyspace !== undefined) state.keyspaces.set(keyspace.name, { ...keyspace });
-  return ok(restoring.length);
+  return okResult(restoring.length);
 }
 
-function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCopy">): CommandResult {
+function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCopy">): MasterCommandResult {
   const record = state.keyspaces.get(old);
-  if (record === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", old);
+  if (record === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", old);
   if (keyspaceRestoreStateOf(record, state.shards) !== "restored")
-    return refused("DL_ERR_REJECTED", `${old} is no complete copy`);
-  if (!hasValidIdLength(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
-  if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
+    return refusedResult("DL_ERR_REJECTED", `${old} is no complete copy`);
+  if (!hasValidIdLength(name)) return refusedResult("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
+  if (name !== old && state.keyspaces.has(name)) return refusedResult("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
   // `lastOnlyKeyspace` names the default keyspace. A restored keyspace that takes over this name must become the
-  // default, even if another keyspace was the only one for a while. So skip `rememberOnlyKeyspace` in that case,
+  // default, even if another keyspace was the only one for a while. So skip `keepOnlyKeyspaceAsDefault` in that case,
   // because that call would make the other keyspace the default.
-  if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
+  if (name !== state.lastOnlyKeyspace) keepOnlyKeyspaceAsDefault(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });
   for (const [at, { shardId }] of name === old ? [] : record.ranges.entries()) {
@@ -119,5 +120,5 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
     const spec = { ...shard.spec, name: freeName(state, `${name}-${at + 1}`) };
     state.putShard({ ...shard, spec, specRevision: state.revision });
   }
-  return ok();
+  return okResult();
 }

@@ -8,58 +8,61 @@
  * hashes on different hosts, for example during an upgrade.
  */
 import { quorumSize, roleOf } from "../../shared/types/membership.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ScrubCommand } from "./scrub-commands.js";
 import type { MasterState } from "./state/state.js";
 
 const DAY_MS = 24 * 3_600_000;
 const PER_DAY_MAX = 8;
 
-export function applyScrubCommand(state: MasterState, c: ScrubCommand): CommandResult {
+export function applyScrubCommand(state: MasterState, c: ScrubCommand): MasterCommandResult {
   if (c.kind === "quarantine") return quarantine(state, c);
   const known = state.quarantines.get(c.shardId);
   if (known === undefined || known.replicaIds.length === 0) {
-    return refused("DL_ERR_REJECTED", `no replica of shard ${c.shardId} is in quarantine`);
+    return refusedResult("DL_ERR_REJECTED", `no replica of shard ${c.shardId} is in quarantine`);
   }
   state.quarantines.set(c.shardId, { ...known, replicaIds: [] });
-  return ok(c.shardId);
+  return okResult(c.shardId);
 }
 
 type NewQuarantine = Extract<ScrubCommand, { readonly kind: "quarantine" }>;
 
-function quarantine(state: MasterState, c: NewQuarantine): CommandResult {
+function quarantine(state: MasterState, c: NewQuarantine): MasterCommandResult {
   const { shardId, replicaIds, index, atMs } = c;
   const problem = unfit(state, c);
   if (problem !== undefined) return problem;
   forgetOld(state, atMs);
   if (state.quarantines.has(shardId)) {
-    return refused("DL_ERR_REJECTED", `shard ${shardId} had replicas in quarantine within a day`);
+    return refusedResult("DL_ERR_REJECTED", `shard ${shardId} had replicas in quarantine within a day`);
   }
   const today = [...state.quarantines.values()].filter((q) => atMs - q.atMs < DAY_MS).length;
   if (today >= PER_DAY_MAX) {
     const what = `${today} shards differed within a day: does the app hash alike on all hosts?`;
-    return refused("DL_ERR_REJECTED", what);
+    return refusedResult("DL_ERR_REJECTED", what);
   }
   state.quarantines.set(shardId, { shardId, replicaIds: [...replicaIds], index, atMs });
-  return ok(shardId);
+  return okResult(shardId);
 }
 
-function unfit(state: MasterState, { shardId, replicaIds, lineage, cci }: NewQuarantine): CommandResult | undefined {
+function unfit(
+  state: MasterState,
+  { shardId, replicaIds, lineage, cci }: NewQuarantine,
+): MasterCommandResult | undefined {
   const shard = state.shards.get(shardId);
-  if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+  if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
   const m = shard.confirmed;
   if (m === undefined || m.lineage !== lineage || m.configChangeIndex !== cci) {
-    return refused("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${lineage}, membership ${cci}`);
+    return refusedResult("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${lineage}, membership ${cci}`);
   }
   const roles = replicaIds.map((replicaId) => roleOf(m, replicaId));
   const known = roles.every((role) => role === "voter" || role === "nonVoting");
   if (roles.length === 0 || !known || new Set(replicaIds).size !== replicaIds.length) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `replicas ${replicaIds.join(", ")} of shard ${shardId}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `replicas ${replicaIds.join(", ")} of shard ${shardId}`);
   }
   const voters = roles.filter((role) => role === "voter").length;
   const left = m.voters.size + m.witnesses.size - voters;
   if (voters > 0 && (2 * voters >= m.voters.size || left < quorumSize(m))) {
-    return refused("DL_ERR_UNSAFE", `${voters} of ${m.voters.size} voters of shard ${shardId} are no minority`);
+    return refusedResult("DL_ERR_UNSAFE", `${voters} of ${m.voters.size} voters of shard ${shardId} are no minority`);
   }
   return undefined;
 }

@@ -7,8 +7,8 @@
  * shard's client key (the idempotency key of the create request) stays reserved.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import { roleOf, targetOf } from "../../shared/types/membership.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import type { ShardLifecycleCommand, ShardToRecover } from "./shard-commands.js";
 import { pruneSplits } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
@@ -16,7 +16,7 @@ import { updateHostRecord } from "./update-hosts.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
 import { updateSpec } from "./update-shards.js";
 
-export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycleCommand): CommandResult {
+export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycleCommand): MasterCommandResult {
   if (c.kind === "recoverShards") return recoverShards(state, c);
   return c.kind === "changeSpec" ? changeSpec(state, c) : forgetShards(state, c.shardIds);
 }
@@ -24,17 +24,17 @@ export function applyShardLifecycleCommand(state: MasterState, c: ShardLifecycle
 function changeSpec(
   state: MasterState,
   c: Extract<ShardLifecycleCommand, { readonly kind: "changeSpec" }>,
-): CommandResult {
+): MasterCommandResult {
   const shard = state.shards.get(c.shardId);
   if (shard !== undefined && !shard.tombstone && shard.specRevision !== c.revision) {
     const what = `shard ${c.shardId} is at revision ${shard.specRevision}, expected ${c.revision}`;
-    return refused("DL_ERR_CHANGED_MEANWHILE", what, shard.specRevision);
+    return refusedResult("DL_ERR_CHANGED_MEANWHILE", what, shard.specRevision);
   }
   return updateSpec(state, c.shardId, c.spec);
 }
 
 /** Removes the records of deleted shards. The result's `id` is the number of records removed. */
-function forgetShards(state: MasterState, shardIds: readonly ShardId[]): CommandResult {
+function forgetShards(state: MasterState, shardIds: readonly ShardId[]): MasterCommandResult {
   let forgotten = 0;
   for (const shardId of shardIds) {
     if (state.shards.get(shardId)?.tombstone !== true) continue;
@@ -42,16 +42,16 @@ function forgetShards(state: MasterState, shardIds: readonly ShardId[]): Command
     forgotten += 1;
   }
   pruneSplits(state);
-  return ok(forgotten);
+  return okResult(forgotten);
 }
 
 type RecoverShards = Extract<ShardLifecycleCommand, { readonly kind: "recoverShards" }>;
 
 /** Opens a `recover` operation for each shard. The result's `id` is the number of operations opened. */
-function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
+function recoverShards(state: MasterState, c: RecoverShards): MasterCommandResult {
   const { entries, lostHosts, reason, atMs } = c;
   if (new Set(entries.map((e) => e.shardId)).size !== entries.length) {
-    return refused("DL_ERR_INVALID_ARGUMENT", "a shard is named twice");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "a shard is named twice");
   }
   for (const entry of entries) {
     const refusal = entryProblem(state, entry);
@@ -78,34 +78,37 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     state.putShard({ ...shard, operationId: 0 });
     state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
   }
-  return ok(entries.length);
+  return okResult(entries.length);
 }
 
-function entryProblem(state: MasterState, entry: ShardToRecover): CommandResult | undefined {
+function entryProblem(state: MasterState, entry: ShardToRecover): MasterCommandResult | undefined {
   const { shardId, survivor, lineage, cci } = entry;
   const shard = state.shards.get(shardId);
-  if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+  if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
   const m = shard.confirmed;
   if (m === undefined || m.lineage !== lineage || m.configChangeIndex !== cci) {
-    return refused("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${lineage}, membership ${cci}`);
+    return refusedResult("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${lineage}, membership ${cci}`);
   }
   const { replicaId, hostId, dataSetId } = survivor;
   const role = roleOf(m, replicaId);
-  if (role === undefined || role === "witness" || targetOf(m, replicaId) !== hostId) {
-    return refused("DL_ERR_REJECTED", `replica ${replicaId} on ${hostId} is no member with data of shard ${shardId}`);
+  if (role === undefined || role === "witness" || memberAddressOf(m, replicaId) !== hostId) {
+    return refusedResult(
+      "DL_ERR_REJECTED",
+      `replica ${replicaId} on ${hostId} is no member with data of shard ${shardId}`,
+    );
   }
   const open = state.operations.get(shard.operationId);
   if (open?.kind === "recover") {
-    return refused(
+    return refusedResult(
       "DL_ERR_OPERATION_OPEN",
       `operation ${open.operationId} recovers shard ${shardId}`,
       open.operationId,
     );
   }
   const host = state.hosts.get(hostId);
-  if (host === undefined || host.removed) return refused("DL_ERR_HOST_NOT_FOUND", hostId);
+  if (host === undefined || host.removed) return refusedResult("DL_ERR_HOST_NOT_FOUND", hostId);
   if (host.dataSetId !== dataSetId || (shard.dataSets.get(replicaId) ?? dataSetId) !== dataSetId) {
-    return refused("DL_ERR_FENCED", `${hostId} has another data set`);
+    return refusedResult("DL_ERR_FENCED", `${hostId} has another data set`);
   }
   return undefined;
 }

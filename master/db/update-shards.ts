@@ -9,25 +9,25 @@
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { Command, MembershipToConfirm } from "./commands.js";
-import { type CommandResult, ok, refused } from "./result.js";
-import { hasValidIdLength, isReplicaId, specProblem } from "./state/check.js";
+import type { MasterCommand, MembershipToConfirm } from "./commands.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
+import { hasValidIdLength, isReplicaId, whyShardSpecIsInvalid } from "./state/check.js";
 import { writeSpec } from "./state/records.js";
 import { updateSplitOfDeletedShard } from "./state/split-outcome.js";
 import type { MasterState } from "./state/state.js";
 import type { ReplicaLocation, ShardRecord, ShardSpec } from "./state/types.js";
 import { moveOperationToHistory, newOperation } from "./update-operations.js";
 
-type CreateShard = Extract<Command, { readonly kind: "createShard" }>;
-type TombstoneShard = Extract<Command, { readonly kind: "tombstoneShard" }>;
+type CreateShard = Extract<MasterCommand, { readonly kind: "createShard" }>;
+type TombstoneShard = Extract<MasterCommand, { readonly kind: "tombstoneShard" }>;
 
-export function createShard(state: MasterState, c: CreateShard): CommandResult {
+export function createShard(state: MasterState, c: CreateShard): MasterCommandResult {
   const existing = existingShard(state, c);
   if (existing !== undefined) return existing;
-  const problem = specProblem(c.spec);
-  if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
+  const problem = whyShardSpecIsInvalid(c.spec);
+  if (problem !== undefined) return refusedResult("DL_ERR_INVALID_ARGUMENT", problem);
   if (c.clientKey !== "" && !hasValidIdLength(c.clientKey))
-    return refused("DL_ERR_INVALID_ARGUMENT", "client key is too long");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "client key is too long");
   const refusal = placesProblem(state, c);
   if (refusal !== undefined) return refusal;
 
@@ -56,21 +56,21 @@ export function createShard(state: MasterState, c: CreateShard): CommandResult {
     holdReason: "",
   };
   state.putShard(shard, operation);
-  return ok(shardId);
+  return okResult(shardId);
 }
 
 /**
  * Checks whether the command's client key (an idempotency key) or shard name is already in use. If so, returns the
  * result that the command must give. Returns undefined if neither is in use.
  */
-function existingShard(state: MasterState, c: CreateShard): CommandResult | undefined {
+function existingShard(state: MasterState, c: CreateShard): MasterCommandResult | undefined {
   const byKey = c.clientKey === "" ? undefined : state.shards.get(state.clientKeys.get(c.clientKey) ?? 0);
   if (byKey !== undefined) {
     if (byKey.tombstone) {
-      return refused("DL_ERR_SHARD_EXISTS", `key ${c.clientKey} made shard ${byKey.shardId}, which is deleted`);
+      return refusedResult("DL_ERR_SHARD_EXISTS", `key ${c.clientKey} made shard ${byKey.shardId}, which is deleted`);
     }
-    if (sameSpec(byKey.spec, c.spec)) return ok(byKey.shardId);
-    return refused(
+    if (isSameShardSpec(byKey.spec, c.spec)) return okResult(byKey.shardId);
+    return refusedResult(
       "DL_ERR_SHARD_EXISTS",
       `key ${c.clientKey} made shard ${byKey.shardId} with another spec`,
       byKey.shardId,
@@ -78,32 +78,33 @@ function existingShard(state: MasterState, c: CreateShard): CommandResult | unde
   }
   const spent = c.clientKey === "" ? undefined : state.clientKeys.get(c.clientKey);
   if (spent !== undefined) {
-    return refused("DL_ERR_SHARD_EXISTS", `key ${c.clientKey} made shard ${spent}, which is deleted`);
+    return refusedResult("DL_ERR_SHARD_EXISTS", `key ${c.clientKey} made shard ${spent}, which is deleted`);
   }
   const byName = c.spec.name === "" ? undefined : state.names.get(c.spec.name);
   if (byName === undefined) return undefined;
-  return refused("DL_ERR_SHARD_EXISTS", `shard ${byName} has the name ${c.spec.name}`, byName);
+  return refusedResult("DL_ERR_SHARD_EXISTS", `shard ${byName} has the name ${c.spec.name}`, byName);
 }
 
-function placesProblem(state: MasterState, c: CreateShard): CommandResult | undefined {
+function placesProblem(state: MasterState, c: CreateShard): MasterCommandResult | undefined {
   if (c.places.length !== c.spec.voters) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${c.places.length} places for ${c.spec.voters} voters`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `${c.places.length} places for ${c.spec.voters} voters`);
   }
   if (new Set(c.places.map((p) => p.hostId)).size !== c.places.length) {
-    return refused("DL_ERR_INVALID_ARGUMENT", "two initial members on one host");
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", "two initial members on one host");
   }
   for (const place of c.places) {
     const host = state.hosts.get(place.hostId);
-    if (host === undefined) return refused("DL_ERR_HOST_NOT_FOUND", place.hostId);
-    if (host.removed) return refused("DL_ERR_HOST_REMOVED", place.hostId);
-    if (!host.admitted) return refused("DL_ERR_NOT_PLACEABLE", `${place.hostId} is not admitted`);
-    if (!host.apps.includes(c.spec.app)) return refused("DL_ERR_APP_UNKNOWN", `${c.spec.app} on ${place.hostId}`);
-    if (host.dataSetId !== place.dataSetId) return refused("DL_ERR_FENCED", `${place.hostId} has another data set`);
+    if (host === undefined) return refusedResult("DL_ERR_HOST_NOT_FOUND", place.hostId);
+    if (host.removed) return refusedResult("DL_ERR_HOST_REMOVED", place.hostId);
+    if (!host.admitted) return refusedResult("DL_ERR_NOT_PLACEABLE", `${place.hostId} is not admitted`);
+    if (!host.apps.includes(c.spec.app)) return refusedResult("DL_ERR_APP_UNKNOWN", `${c.spec.app} on ${place.hostId}`);
+    if (host.dataSetId !== place.dataSetId)
+      return refusedResult("DL_ERR_FENCED", `${place.hostId} has another data set`);
   }
   return undefined;
 }
 
-export function sameSpec(a: ShardSpec, b: ShardSpec): boolean {
+export function isSameShardSpec(a: ShardSpec, b: ShardSpec): boolean {
   const bytesOf = (spec: ShardSpec): Uint8Array => {
     const w = new ByteWriter(128);
     writeSpec(w, spec, 2);
@@ -114,25 +115,25 @@ export function sameSpec(a: ShardSpec, b: ShardSpec): boolean {
   return left.length === right.length && left.every((byte, i) => byte === right[i]);
 }
 
-export function updateSpec(state: MasterState, shardId: ShardId, spec: ShardSpec): CommandResult {
+export function updateSpec(state: MasterState, shardId: ShardId, spec: ShardSpec): MasterCommandResult {
   const shard = state.shards.get(shardId);
-  if (shard === undefined || shard.tombstone) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
-  const problem = specProblem(spec);
-  if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", problem);
-  if (spec.app !== shard.spec.app) return refused("DL_ERR_INVALID_ARGUMENT", "the app of a shard never changes");
+  if (shard === undefined || shard.tombstone) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
+  const problem = whyShardSpecIsInvalid(spec);
+  if (problem !== undefined) return refusedResult("DL_ERR_INVALID_ARGUMENT", problem);
+  if (spec.app !== shard.spec.app) return refusedResult("DL_ERR_INVALID_ARGUMENT", "the app of a shard never changes");
   const holder = spec.name === "" ? undefined : state.names.get(spec.name);
   if (holder !== undefined && holder !== shardId) {
-    return refused("DL_ERR_SHARD_EXISTS", `shard ${holder} has the name ${spec.name}`, holder);
+    return refusedResult("DL_ERR_SHARD_EXISTS", `shard ${holder} has the name ${spec.name}`, holder);
   }
   state.putShard({ ...shard, spec, specRevision: state.revision });
-  return ok(shardId);
+  return okResult(shardId);
 }
 
 /** Marks a shard as deleted, and cancels its open operation. The record stays until `forgetShards` removes it. */
-export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandResult {
+export function tombstoneShard(state: MasterState, c: TombstoneShard): MasterCommandResult {
   const shard = state.shards.get(c.shardId);
-  if (shard === undefined) return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
-  if (shard.tombstone) return ok(c.shardId);
+  if (shard === undefined) return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${c.shardId}`);
+  if (shard.tombstone) return okResult(c.shardId);
   const operation = state.operations.get(shard.operationId);
   if (operation !== undefined) {
     moveOperationToHistory(state, operation, { state: "canceled", note: "the shard is deleted", atMs: c.atMs });
@@ -140,14 +141,14 @@ export function tombstoneShard(state: MasterState, c: TombstoneShard): CommandRe
   updateSplitOfDeletedShard(state, c.shardId);
   state.formerSlots.delete(c.shardId);
   state.putShard({ ...shard, tombstone: true, operationId: 0, failure: undefined });
-  return ok(c.shardId);
+  return okResult(c.shardId);
 }
 
 /**
  * Records the given memberships as confirmed, skipping outdated, unknown and invalid entries. The result's `id` is the
  * number of shards that were updated.
  */
-export function confirmMembership(state: MasterState, entries: readonly MembershipToConfirm[]): CommandResult {
+export function confirmMembership(state: MasterState, entries: readonly MembershipToConfirm[]): MasterCommandResult {
   let advanced = 0;
   for (const { shardId, membership } of entries) {
     const shard = state.shards.get(shardId);
@@ -160,7 +161,7 @@ export function confirmMembership(state: MasterState, entries: readonly Membersh
     state.putShard({ ...shard, confirmed: membership, dataSets });
     advanced += 1;
   }
-  return ok(advanced);
+  return okResult(advanced);
 }
 
 /** Orders two memberships of one shard by lineage, then by config change index. */

@@ -6,14 +6,14 @@
  */
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { truncateCommandText } from "./state/check.js";
 import { growthSettingsOf, KEYSPACE_SHARDS_MAX, slotsByShard } from "./state/keyspaces.js";
 import { publishSplit } from "./state/split-outcome.js";
 import {
   findRetiringSplit,
   isSplitOpen,
-  openSplits,
+  listOpenSplits,
   type SlotBounds,
   type SplitChild,
   type SplitCommand,
@@ -34,34 +34,34 @@ const STEPS = (["freeze", "createChildren", "handOver"] as const).map((kind) => 
  */
 const SPLIT_ID_MAX = 2 ** 48;
 
-export function applySplitCommand(state: MasterState, c: SplitCommand): CommandResult {
+export function applySplitCommand(state: MasterState, c: SplitCommand): MasterCommandResult {
   if (c.kind === "beginSplit") return beginSplit(state, c);
   if (c.kind === "setWantedShards") return setWantedShards(state, c);
   if (c.kind === "adoptSplit") return adoptSplit(state, c);
   const split = state.splits.get(c.shardId);
-  if (split?.splitId !== c.splitId) return refused("DL_ERR_OPERATION_NOT_FOUND", `split ${c.splitId}`);
+  if (split?.splitId !== c.splitId) return refusedResult("DL_ERR_OPERATION_NOT_FOUND", `split ${c.splitId}`);
   if (c.kind === "publishSplit" && split.stage === "preparing") return publish(state, split, c.atMs);
   if (c.kind === "endSplit" && (split.stage === "published" || split.stage === "aborted")) {
     return end(state, split, c.atMs);
   }
-  return refused("DL_ERR_FENCED", `split ${c.splitId} is ${split.stage}`);
+  return refusedResult("DL_ERR_FENCED", `split ${c.splitId} is ${split.stage}`);
 }
 
 /** Opens the operation that splits a shard. The result's `id` is the id of the split. */
-function beginSplit(state: MasterState, c: Of<"beginSplit">): CommandResult {
+function beginSplit(state: MasterState, c: Of<"beginSplit">): MasterCommandResult {
   const { shardId, atSlot, atMs } = c;
   const shard = state.shards.get(shardId);
   const slots = slotsByShard(state.keyspaces).get(shardId);
   if (shard === undefined || shard.tombstone || slots === undefined) {
-    return refused("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} has no slots of a keyspace`);
+    return refusedResult("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} has no slots of a keyspace`);
   }
   const m = shard.confirmed;
   if (m === undefined || m.lineage !== c.lineage || m.configChangeIndex !== c.cci) {
-    return refused("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${c.lineage}, membership ${c.cci}`);
+    return refusedResult("DL_ERR_FENCED", `shard ${shardId} is not at lineage ${c.lineage}, membership ${c.cci}`);
   }
   const { keyspace, firstSlot, lastSlot } = slots;
   if (atSlot <= firstSlot || atSlot > lastSlot || c.afterSplitId > SPLIT_ID_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `slots ${firstSlot} to ${lastSlot} cannot be split at ${atSlot}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `slots ${firstSlot} to ${lastSlot} cannot be split at ${atSlot}`);
   }
   const refusal = beginProblem(state, shard, keyspace);
   if (refusal !== undefined) return refusal;
@@ -81,25 +81,29 @@ function beginSplit(state: MasterState, c: Of<"beginSplit">): CommandResult {
     steps: STEPS,
   } as const;
   state.putShard({ ...shard, operationId: splitId }, newOperation(what, atMs));
-  return ok(splitId);
+  return okResult(splitId);
 }
 
-function beginProblem(state: MasterState, shard: ShardRecord, name: string): CommandResult | undefined {
+function beginProblem(state: MasterState, shard: ShardRecord, name: string): MasterCommandResult | undefined {
   const { shardId, operationId, confirmed } = shard;
   if (operationId !== 0) {
-    return refused("DL_ERR_OPERATION_OPEN", `operation ${operationId} of shard ${shardId}`, operationId);
+    return refusedResult("DL_ERR_OPERATION_OPEN", `operation ${operationId} of shard ${shardId}`, operationId);
   }
-  const open = openSplits(state).find((split) => split.keyspace === name || split.shardId === shardId);
+  const open = listOpenSplits(state).find((split) => split.keyspace === name || split.shardId === shardId);
   if (open !== undefined) {
-    return refused("DL_ERR_OPERATION_OPEN", `operation ${open.splitId} splits shard ${open.shardId}`, open.splitId);
+    return refusedResult(
+      "DL_ERR_OPERATION_OPEN",
+      `operation ${open.splitId} splits shard ${open.shardId}`,
+      open.splitId,
+    );
   }
   const keyspace = state.keyspaces.get(name);
-  if (keyspace?.isCopy === true) return refused("DL_ERR_REJECTED", `keyspace ${name} is a copy from a backup`);
+  if (keyspace?.isCopy === true) return refusedResult("DL_ERR_REJECTED", `keyspace ${name} is a copy from a backup`);
   if ((keyspace?.ranges.length ?? 0) >= KEYSPACE_SHARDS_MAX) {
-    return refused("DL_ERR_REJECTED", `keyspace ${name} has ${KEYSPACE_SHARDS_MAX} shards`);
+    return refusedResult("DL_ERR_REJECTED", `keyspace ${name} has ${KEYSPACE_SHARDS_MAX} shards`);
   }
   const unknown = [...(confirmed === undefined ? [] : membersOf(confirmed))].find(([, id]) => !state.hosts.has(id));
-  return unknown && refused("DL_ERR_HOST_NOT_FOUND", unknown[1]);
+  return unknown && refusedResult("DL_ERR_HOST_NOT_FOUND", unknown[1]);
 }
 
 function newChild(state: MasterState, parent: ShardRecord, m: Membership, bounds: SlotBounds): SplitChild {
@@ -123,15 +127,16 @@ function newChild(state: MasterState, parent: ShardRecord, m: Membership, bounds
   return { shardId: state.nextShardId++, ...bounds, membership, places };
 }
 
-function publish(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
+function publish(state: MasterState, split: SplitRecord, atMs: number): MasterCommandResult {
   const shard = state.shards.get(split.shardId);
   const operation = state.operations.get(split.splitId);
-  if (shard === undefined || operation === undefined) return refused("DL_ERR_OPERATION_NOT_FOUND", `${split.splitId}`);
+  if (shard === undefined || operation === undefined)
+    return refusedResult("DL_ERR_OPERATION_NOT_FOUND", `${split.splitId}`);
   publishSplit(state, split, atMs);
   const note = "the children have the slots";
   const history = [...operation.history, { atMs, text: note }];
   state.putShard(shard, { ...operation, step: STEPS.length - 1, attempt: 1, note, updatedAtMs: atMs, history });
-  return ok(split.splitId);
+  return okResult(split.splitId);
 }
 
 /**
@@ -139,25 +144,25 @@ function publish(state: MasterState, split: SplitRecord, atMs: number): CommandR
  * The operation of a published split may have ended too: a shard has only one open operation, so the split's operation
  * may have been ended to allow a repair of the parent.
  */
-function end(state: MasterState, split: SplitRecord, atMs: number): CommandResult {
+function end(state: MasterState, split: SplitRecord, atMs: number): MasterCommandResult {
   const { shardId, splitId, stage, children } = split;
   state.splits.set(shardId, { ...split, stage: stage === "published" ? "done" : "undone", changedAtMs: atMs });
   const shard = state.shards.get(shardId);
   const operation = state.operations.get(splitId);
-  if (shard === undefined || operation === undefined) return ok(splitId);
+  if (shard === undefined || operation === undefined) return okResult(splitId);
   const note = `shards ${children.map((child) => child.shardId).join(" and ")} have its objects`;
   moveOperationToHistory(state, operation, { state: "done", note, atMs });
   state.putShard({ ...shard, operationId: 0 });
-  return ok(splitId);
+  return okResult(splitId);
 }
 
-function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
+function adoptSplit(state: MasterState, c: Of<"adoptSplit">): MasterCommandResult {
   const { shardId, splitId, atMs } = c;
   const owners = slotsByShard(state.keyspaces);
   const slots = owners.get(shardId);
   const known = state.splits.get(shardId);
   if (slots === undefined || !state.shards.has(shardId) || (known !== undefined && isSplitOpen(known))) {
-    return refused("DL_ERR_REJECTED", `shard ${shardId} has no slots, or is in another split`);
+    return refusedResult("DL_ERR_REJECTED", `shard ${shardId} has no slots, or is in another split`);
   }
   const children = c.children.flatMap((child, at): SplitChild[] => {
     const { confirmed: membership, tombstone } = state.shards.get(child.shardId) ?? {};
@@ -169,7 +174,7 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
   const [low, high] = children;
   const isPair = c.children.length === 2 && high !== undefined && low?.shardId !== high.shardId;
   if (!isPair || low?.firstSlot !== slots.firstSlot || splitId > SPLIT_ID_MAX) {
-    return refused(
+    return refusedResult(
       "DL_ERR_INVALID_ARGUMENT",
       `the children of shard ${shardId} are not two free shards with its slots`,
     );
@@ -179,18 +184,18 @@ function adoptSplit(state: MasterState, c: Of<"adoptSplit">): CommandResult {
   const split = { shardId, splitId, keyspace: slots.keyspace, stage: "done", children, ...times } as const;
   publishSplit(state, split, atMs);
   state.splits.set(shardId, split);
-  return ok(splitId);
+  return okResult(splitId);
 }
 
 /** Sets the number of shards that the keyspace should grow to. This also ends the backoff after failed splits. */
-function setWantedShards(state: MasterState, c: Of<"setWantedShards">): CommandResult {
+function setWantedShards(state: MasterState, c: Of<"setWantedShards">): MasterCommandResult {
   const { wanted, allowsPause } = c;
   const keyspace = state.keyspaces.get(c.keyspace);
-  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  if (keyspace === undefined) return refusedResult("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
   if (wanted !== "auto" && wanted > KEYSPACE_SHARDS_MAX) {
-    return refused("DL_ERR_INVALID_ARGUMENT", `${wanted} shards, expected at most ${KEYSPACE_SHARDS_MAX}`);
+    return refusedResult("DL_ERR_INVALID_ARGUMENT", `${wanted} shards, expected at most ${KEYSPACE_SHARDS_MAX}`);
   }
   const growth = { ...growthSettingsOf(keyspace), wanted, allowsPause, failures: 0, failedAtMs: 0 };
   state.keyspaces.set(c.keyspace, { ...keyspace, growth });
-  return ok();
+  return okResult();
 }

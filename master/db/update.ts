@@ -1,14 +1,14 @@
 /**
- * applyCommand is the only way to change the state of shard 0. Every input, even invalid bytes, gives a typed result
- * and never throws: an entry that throws would crash all masters, now and at every replay. Nothing depends on a clock,
- * on randomness or on insertion order, so all masters reach the same state (simulator invariant M8).
+ * applyMasterCommand is the only way to change the state of shard 0. Every input, even invalid bytes, gives a typed
+ * result and never throws: an entry that throws would crash all masters, now and at every replay. Nothing depends on a
+ * clock, on randomness or on insertion order, so all masters reach the same state (simulator invariant M8).
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
+import { CommandVersionError, decodeMasterCommand, type MasterCommand } from "./commands.js";
 import { appendToEventLog } from "./event-retention.js";
 import { captureStateBeforeCommand, eventForCommand, eventForSplitCommand } from "./events.js";
 import { isRecoveryCommand } from "./recovery-commands.js";
-import { type CommandResult, ok, refused } from "./result.js";
+import { type MasterCommandResult, okResult, refusedResult } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
 import { isShardLifecycleCommand } from "./shard-commands.js";
 import { applyBackupCommand } from "./state/backups.js";
@@ -29,19 +29,19 @@ import { confirmMembership, createShard, tombstoneShard, updateSpec } from "./up
 import { applySplitCommand } from "./update-splits.js";
 
 /** Decodes and applies one entry of shard 0's log. */
-export function applyBytes(state: MasterState, bytes: Uint8Array): CommandResult {
-  let command: Command;
+export function applyEncodedMasterCommand(state: MasterState, bytes: Uint8Array): MasterCommandResult {
+  let command: MasterCommand;
   try {
-    command = decodeCommand(bytes);
+    command = decodeMasterCommand(bytes);
   } catch (error) {
-    if (error instanceof CommandVersionError) return refused("DL_ERR_VERSION", error.message);
-    if (error instanceof MalformedError) return refused("DL_ERR_MALFORMED", error.message);
+    if (error instanceof CommandVersionError) return refusedResult("DL_ERR_VERSION", error.message);
+    if (error instanceof MalformedError) return refusedResult("DL_ERR_MALFORMED", error.message);
     throw error;
   }
-  return applyCommand(state, command);
+  return applyMasterCommand(state, command);
 }
 
-export function applyCommand(state: MasterState, command: Command): CommandResult {
+export function applyMasterCommand(state: MasterState, command: MasterCommand): MasterCommandResult {
   state.revision += 1;
   const was = captureStateBeforeCommand(state, command);
   const result = dispatch(state, command);
@@ -51,9 +51,9 @@ export function applyCommand(state: MasterState, command: Command): CommandResul
   return result;
 }
 
-function dispatch(state: MasterState, command: Command): CommandResult {
+function dispatch(state: MasterState, command: MasterCommand): MasterCommandResult {
   if (command.kind === "initDeployment") return initDeployment(state, command.deploymentId);
-  if (state.deploymentId === 0) return refused("DL_ERR_REJECTED", "the deployment is not initialised");
+  if (state.deploymentId === 0) return refusedResult("DL_ERR_REJECTED", "the deployment is not initialised");
   switch (command.kind) {
     case "registerHost":
       return registerHost(state, command.host, command.atMs);
@@ -93,26 +93,27 @@ function dispatch(state: MasterState, command: Command): CommandResult {
       return observeReplicaIds(state, command.highest);
     case "setLimits":
       if (command.limits.requestsPerHostMax < 1)
-        return refused("DL_ERR_INVALID_ARGUMENT", "requestsPerHostMax must be ≥ 1");
+        return refusedResult("DL_ERR_INVALID_ARGUMENT", "requestsPerHostMax must be ≥ 1");
       state.limits = command.limits;
-      return ok();
+      return okResult();
     case "setShardDefaults":
       state.shardDefaults = command.defaults;
-      return ok();
+      return okResult();
     case "recordBackup":
     case "setBackupSchedule":
       state.backups = applyBackupCommand(state.backups, command);
-      return ok();
+      return okResult();
     case "setSnapshotRate":
       state.snapshotRate = command.bytesPerSecond;
-      return ok();
+      return okResult();
     case "setMasterReplacement":
       state.masterReplacement = command.replacement;
-      return ok();
+      return okResult();
     case "setFeatureLevel":
-      if (command.level < state.featureLevel) return refused("DL_ERR_REJECTED", "the feature level never goes down");
+      if (command.level < state.featureLevel)
+        return refusedResult("DL_ERR_REJECTED", "the feature level never goes down");
       state.featureLevel = command.level;
-      return ok();
+      return okResult();
     default:
       if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
       if (isRestoredKeyspaceCommand(command)) return applyRestoredKeyspaceCommand(state, command);
@@ -123,22 +124,28 @@ function dispatch(state: MasterState, command: Command): CommandResult {
   }
 }
 
-function initDeployment(state: MasterState, deploymentId: number): CommandResult {
-  if (deploymentId < 1) return refused("DL_ERR_INVALID_ARGUMENT", "deployment id must be ≥ 1");
+function initDeployment(state: MasterState, deploymentId: number): MasterCommandResult {
+  if (deploymentId < 1) return refusedResult("DL_ERR_INVALID_ARGUMENT", "deployment id must be ≥ 1");
   if (state.deploymentId !== 0 && state.deploymentId !== deploymentId) {
-    return refused("DL_ERR_DEPLOYMENT_MISMATCH", `this is deployment ${state.deploymentId}`, state.deploymentId);
+    return refusedResult("DL_ERR_DEPLOYMENT_MISMATCH", `this is deployment ${state.deploymentId}`, state.deploymentId);
   }
   state.deploymentId = deploymentId;
-  return ok(deploymentId);
+  return okResult(deploymentId);
 }
 
-function removeHost(state: MasterState, c: Extract<Command, { readonly kind: "removeHost" }>): CommandResult {
+function removeHost(
+  state: MasterState,
+  c: Extract<MasterCommand, { readonly kind: "removeHost" }>,
+): MasterCommandResult {
   const host = state.hosts.get(c.hostId);
-  if (host?.removed === true) return ok();
+  if (host?.removed === true) return okResult();
   return updateHostRecord(state, c.hostId, { removed: true, admitted: false });
 }
 
-function appendEvent(state: MasterState, c: Extract<Command, { readonly kind: "appendEvent" }>): CommandResult {
+function appendEvent(
+  state: MasterState,
+  c: Extract<MasterCommand, { readonly kind: "appendEvent" }>,
+): MasterCommandResult {
   const { atMs, severity } = c;
   const sequence = state.nextEventSequence;
   const event = {
@@ -151,11 +158,11 @@ function appendEvent(state: MasterState, c: Extract<Command, { readonly kind: "a
   };
   state.nextEventSequence += 1;
   state.events = appendToEventLog(state, event);
-  return ok(sequence);
+  return okResult(sequence);
 }
 
-function observeReplicaIds(state: MasterState, highest: number): CommandResult {
-  if (!isReplicaId(highest)) return refused("DL_ERR_INVALID_ARGUMENT", `replica id ${highest}`);
+function observeReplicaIds(state: MasterState, highest: number): MasterCommandResult {
+  if (!isReplicaId(highest)) return refusedResult("DL_ERR_INVALID_ARGUMENT", `replica id ${highest}`);
   state.nextReplicaId = Math.max(state.nextReplicaId, highest + 1);
-  return ok();
+  return okResult();
 }

@@ -5,28 +5,28 @@
  */
 import type { HostId } from "../../shared/types/ids.js";
 import type { EventRecord } from "../db/index.js";
-import { HOST_STATES } from "./host-states.js";
+import { HOST_STATE_TRAITS } from "./host-states.js";
 import type { HostState } from "./types.js";
 
 /** A host's ongoing silence, as the event log has recorded it. */
-export interface AnnouncedSilence {
+export interface LoggedHostSilence {
   readonly state: "Disconnected" | "Down";
   /** Wall-clock time of the first event about this silence. */
   readonly sinceMs: number;
 }
 
 /** Returns the kind of the event that is logged when a host enters this state, for example `host.down`. */
-export function eventKindOf(state: HostState): string {
+export function eventKindForHostState(state: HostState): string {
   return `host.${state.toLowerCase()}`;
 }
 
 const STATE_BY_KIND: ReadonlyMap<string, HostState> = new Map(
-  (Object.keys(HOST_STATES) as HostState[]).map((state) => [eventKindOf(state), state]),
+  (Object.keys(HOST_STATE_TRAITS) as HostState[]).map((state) => [eventKindForHostState(state), state]),
 );
 
 /** Returns the hosts that became Disconnected or Down according to the event log, and have not returned since. */
-export function announcedSilences(events: readonly EventRecord[]): ReadonlyMap<HostId, AnnouncedSilence> {
-  const silences = new Map<HostId, AnnouncedSilence>();
+export function findLoggedHostSilences(events: readonly EventRecord[]): ReadonlyMap<HostId, LoggedHostSilence> {
+  const silences = new Map<HostId, LoggedHostSilence>();
   for (const { kind, subject: hostId, atMs } of events) {
     const state = STATE_BY_KIND.get(kind);
     // While a host stays dead, masters older than version 0.9 write `host.unknown` and `host.disconnected` again. So

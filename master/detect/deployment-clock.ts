@@ -12,7 +12,7 @@
  * monotonic clock, and follows the jump only if the jump persists. A new leading master continues from the time that
  * the hosts received from the previous leader.
  */
-import { type ClockRange, medianClockRange } from "../../shared/clock-votes.js";
+import { type MedianClockRange, medianClockRange } from "../../shared/clock-votes.js";
 import { type HostLocation, machineOf } from "../../shared/input/host-port.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
@@ -133,7 +133,7 @@ export class DeploymentClock {
     const silent = this.#members()
       .filter(({ hostId }) => !this.#clocks.has(hostId))
       .map((host) => ({ machine: machineOf(host), offsetMs: undefined }));
-    const count = (offsetOf: (clock: Clock) => number): ClockRange =>
+    const count = (offsetOf: (clock: Clock) => number): MedianClockRange =>
       medianClockRange([...silent, ...clocks.map((clock) => ({ machine: clock.machine, offsetMs: offsetOf(clock) }))]);
     const range = count(({ machineOffsetMs }) => machineOffsetMs);
     const agreedMs = agreedOf(clocks);
@@ -182,7 +182,7 @@ function isSmall(stepMs: number): boolean {
  * Clamps the offset to the range. While some machines are silent, the median is only known to lie in that range, so the
  * time is corrected only as far as needed to reach the range.
  */
-function within({ fromMs, toMs }: ClockRange, offsetMs: number): number {
+function within({ fromMs, toMs }: MedianClockRange, offsetMs: number): number {
   return Math.min(Math.max(offsetMs, fromMs), toMs);
 }
 

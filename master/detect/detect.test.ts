@@ -2,9 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeHostInfo } from "../../shared/types/control.js";
-import { deriveTiming, FailureDetector, type HostState, type RegisteredHost, timingProblems } from "./index.js";
+import {
+  deriveDetectorTiming,
+  detectorTimingProblems,
+  FailureDetector,
+  type HostState,
+  type RegisteredHost,
+} from "./index.js";
 
-const T = deriveTiming(5_000);
+const T = deriveDetectorTiming(5_000);
 const STEP = 250;
 
 import { info } from "../../test/kit/detect/detect-fixtures.js";
@@ -79,19 +85,23 @@ class Bench {
 
 test("timeouts keep their order with every setting, and impossible ones are named", () => {
   for (const downMs of [2_000, 5_000, 60_000, 300_000, 86_400_000])
-    assert.deepEqual(timingProblems(deriveTiming(downMs)), [], `${downMs}`);
+    assert.deepEqual(detectorTimingProblems(deriveDetectorTiming(downMs)), [], `${downMs}`);
   assert.deepEqual(
     [T.reportIntervalMs, T.suspectMs, T.disconnectedMs, T.peerEvidenceMs, T.warmUpMs, T.zombieHoldMs],
     [500, 1_500, 3_000, 3_000, 3_000, 5_000],
   );
-  const long = deriveTiming();
+  const long = deriveDetectorTiming();
   assert.deepEqual(
     [long.reportIntervalMs, long.suspectMs, long.disconnectedMs, long.warmUpMs],
     [3_000, 10_000, 30_000, 30_000],
   );
-  assert.deepEqual([deriveTiming(2_000).warmUpMs, deriveTiming(2_000).zombieHoldMs], [3_000, 5_000], "floors");
-  assert.equal(timingProblems({ ...T, suspectMs: 100 }).length, 1);
-  assert.equal(timingProblems({ ...T, warmUpCapMs: 100 }).length, 1);
+  assert.deepEqual(
+    [deriveDetectorTiming(2_000).warmUpMs, deriveDetectorTiming(2_000).zombieHoldMs],
+    [3_000, 5_000],
+    "floors",
+  );
+  assert.equal(detectorTimingProblems({ ...T, suspectMs: 100 }).length, 1);
+  assert.equal(detectorTimingProblems({ ...T, warmUpCapMs: 100 }).length, 1);
 });
 
 test("Up → Suspect → Disconnected by age; Down only with a second source", () => {

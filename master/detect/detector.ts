@@ -21,24 +21,24 @@ import { EffectiveClock } from "./clock.js";
 import { recordUnreachable, updateFailingHosts } from "./failing.js";
 import { type ReportVerdict, TrackedHost } from "./host.js";
 import { analyzePeerConnectivity, type PeerConnectionAttempt, type PeerConnectivity } from "./isolation.js";
-import { MachineTally } from "./machines.js";
+import { SilentMachineCounter } from "./machines.js";
 import { OutageGuard } from "./outage.js";
-import type { DetectTiming } from "./timing.js";
+import type { DetectorTiming } from "./timing.js";
 import type {
-  ApiProbe,
+  ApiProbeResult,
   DetectorMode,
+  DetectorModeReason,
   DetectorView,
   HostState,
   HostView,
   Liveness,
-  ModeReason,
   RegisteredHost,
 } from "./types.js";
-import { ZoneGuard } from "./zones.js";
+import { ZoneOutageGuard } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
-const PENDING: ApiProbe = { kind: "pending" };
+const PENDING: ApiProbeResult = { kind: "pending" };
 const ANSWERS = "answers on its API port: check its connection to NATS";
 const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
 const NO_ADDRESSES: ReadonlySet<string> = new Set();
@@ -54,10 +54,10 @@ interface ActiveHost {
 
 /** Decides from the hosts' reports which hosts are alive, and whether this master may act. */
 export class FailureDetector {
-  readonly #timing: DetectTiming;
+  readonly #timing: DetectorTiming;
   readonly #clock: EffectiveClock;
   readonly #outage: OutageGuard;
-  readonly #zones: ZoneGuard;
+  readonly #zones: ZoneOutageGuard;
   readonly #hosts = new Map<HostId, TrackedHost>();
   #linked = false;
   #linkLostMs: number | undefined;
@@ -81,7 +81,7 @@ export class FailureDetector {
   #failingAlike: readonly HostId[] = [];
   #downs = 0;
   /** The value of a silent host's `apiProbe` until the probe of its API port has a result. */
-  #unasked: ApiProbe | undefined;
+  #unasked: ApiProbeResult | undefined;
   /**
    * The hosts whose incoming connections are all failing, or whose outgoing connections are all failing, according to
    * the current reports (isolation.ts). Updated at each tick.
@@ -90,11 +90,11 @@ export class FailureDetector {
   /** Hosts that their peers cannot reach. Computed on demand, once per evaluation of all hosts. */
   #missed: ReadonlySet<Target> | undefined;
 
-  constructor(timing: DetectTiming, nowMs: number) {
+  constructor(timing: DetectorTiming, nowMs: number) {
     this.#timing = timing;
     this.#clock = new EffectiveClock(timing.loopLagMs, nowMs);
     this.#outage = new OutageGuard(timing);
-    this.#zones = new ZoneGuard(timing.zoneHoldMs);
+    this.#zones = new ZoneOutageGuard(timing.zoneHoldMs);
     this.#probeMs = nowMs;
   }
 
@@ -182,7 +182,7 @@ export class FailureDetector {
   }
 
   /** Records the result of probing a silent host's API port. Returns false if the host has reported meanwhile. */
-  onApiProbe(hostId: HostId, apiProbe: ApiProbe): boolean {
+  onApiProbe(hostId: HostId, apiProbe: ApiProbeResult): boolean {
     const host = this.#hosts.get(hostId);
     if (host === undefined || this.#fresh(host)) return false;
     host.apiProbe = apiProbe;
@@ -383,13 +383,13 @@ export class FailureDetector {
   }
 
   #updateZones(active: readonly ActiveHost[]): void {
-    const zones = new Map<string, MachineTally>();
+    const zones = new Map<string, SilentMachineCounter>();
     for (const { host, registered, isSilent } of active) {
       if (registered.zone === "" || registered.acknowledged) continue;
       // Skip silent hosts without replicas. Otherwise a host that was replaced long ago would make the next failure in
       // its zone look like a zone outage.
       if (registered.empty === true && (isSilent || !host.heard)) continue;
-      const tally = zones.get(registered.zone) ?? new MachineTally();
+      const tally = zones.get(registered.zone) ?? new SilentMachineCounter();
       tally.add(registered.machine, isSilent);
       zones.set(registered.zone, tally);
     }
@@ -399,7 +399,7 @@ export class FailureDetector {
   #updateWarmUp(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
     if (this.#warm) return;
     let known = 0;
-    const unreported = new MachineTally();
+    const unreported = new SilentMachineCounter();
     for (const { host, registered } of expected) {
       const isReplaced = taken.has(registered.raftAddress);
       if (host.heard || isReplaced) known += 1;
@@ -409,7 +409,7 @@ export class FailureDetector {
   }
 
   #updateOutage(expected: readonly ActiveHost[], taken: ReadonlySet<string>): void {
-    const tally = new MachineTally();
+    const tally = new SilentMachineCounter();
     for (const { registered, isSilent } of expected) tally.add(registered.machine, isSilent);
     const awaited = expected.filter(({ isSilent }) => isSilent);
     this.#awaited = awaited.map(({ host }) => host.hostId);
@@ -429,7 +429,7 @@ export class FailureDetector {
     );
   }
 
-  #isWarm(areMostKnown: boolean, unreported: MachineTally, taken: ReadonlySet<string>): boolean {
+  #isWarm(areMostKnown: boolean, unreported: SilentMachineCounter, taken: ReadonlySet<string>): boolean {
     if (!this.#leading) return false;
     const passedMs = this.#clock.nowMs - this.#leadSinceMs;
     if (passedMs >= this.#timing.warmUpCapMs) return true;
@@ -625,7 +625,7 @@ export class FailureDetector {
   }
 
   /** Adds the host's recent failures and the result of the API probe to the reason for its state. */
-  #explain(host: TrackedHost, reason: string, apiProbe: ApiProbe | undefined): string {
+  #explain(host: TrackedHost, reason: string, apiProbe: ApiProbeResult | undefined): string {
     // The reason for the state Failing lists the failures already.
     const failures = host.state === "Failing" ? "" : host.recentFailuresText(this.#clock.nowMs);
     const text = failures === "" || reason === "" ? reason + failures : `${reason}; it ${failures}`;
@@ -661,13 +661,13 @@ export class FailureDetector {
     }
   }
 
-  #mode(): { readonly mode: DetectorMode; readonly reasons: readonly ModeReason[] } {
+  #mode(): { readonly mode: DetectorMode; readonly reasons: readonly DetectorModeReason[] } {
     if (!this.#leading) return { mode: "standby", reasons: [{ kind: "standby" }] };
     if (!this.#linked) return { mode: "observer", reasons: [{ kind: "deaf", cause: "link" }] };
     if (!this.#clock.running) return { mode: "observer", reasons: [{ kind: "deaf", cause: "probes" }] };
     if (this.#clock.nowMs < this.#quietUntilMs) return { mode: "observer", reasons: [{ kind: "reconnected" }] };
     if (!this.#warm) return { mode: "warming", reasons: [{ kind: "warmUp" }] };
-    const alike: ModeReason[] =
+    const alike: DetectorModeReason[] =
       this.#failingAlike.length === 0 ? [] : [{ kind: "failingAlike", hostIds: this.#failingAlike }];
     if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageReason(), ...alike] };
     const holds = [...this.#zones.reasons(this.#clock.nowMs), ...alike];
@@ -675,7 +675,7 @@ export class FailureDetector {
     return { mode: "normal", reasons: holds };
   }
 
-  #outageReason(): ModeReason {
+  #outageReason(): DetectorModeReason {
     const awaited = this.#awaited;
     const answers = (hostId: HostId): boolean => this.#hosts.get(hostId)?.apiProbe?.kind === "answered";
     return { kind: "outage", gone: awaited.filter((hostId) => !answers(hostId)), running: awaited.filter(answers) };

@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { recordUnreachable } from "./failing.js";
 import { TrackedHost } from "./host.js";
-import { deriveTiming } from "./timing.js";
+import { deriveDetectorTiming } from "./timing.js";
 
-const TIMING = deriveTiming(10_000);
+const TIMING = deriveDetectorTiming(10_000);
 const NOW_MS = 20_000;
 
 /** Returns the number of absences that the target has after one accusation. */

@@ -9,9 +9,9 @@
 import type { SilentPeer } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { TrackedHost } from "./host.js";
-import { MachineTally } from "./machines.js";
+import { SilentMachineCounter } from "./machines.js";
 import { isWidespreadFailure } from "./outage.js";
-import type { DetectTiming } from "./timing.js";
+import type { DetectorTiming } from "./timing.js";
 
 /** Records that the leaders on `reporter` have not heard from `target`. */
 export function recordUnreachable(reporter: TrackedHost, target: TrackedHost, peer: SilentPeer, nowMs: number): void {
@@ -50,7 +50,7 @@ function isWorse(reporter: TrackedHost, target: TrackedHost, nowMs: number): boo
  */
 export function updateFailingHosts(
   hosts: readonly TrackedHost[],
-  timing: DetectTiming,
+  timing: DetectorTiming,
   nowMs: number,
 ): readonly HostId[] {
   const troubled = hosts.filter(
@@ -92,7 +92,7 @@ function isStillReporting(host: TrackedHost): boolean {
 function areMany(hosts: readonly TrackedHost[], some: readonly TrackedHost[]): boolean {
   if (some.length < 2) return false;
   const affected = new Set(some);
-  const tally = new MachineTally();
+  const tally = new SilentMachineCounter();
   for (const host of hosts) {
     const isCounted = isStillReporting(host) && host.registered?.removed !== true;
     if (affected.has(host) || isCounted) tally.add(host.machine, affected.has(host));

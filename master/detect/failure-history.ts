@@ -3,7 +3,7 @@
  * show how reliable the host has been recently. Its last report cannot show that. All times are on the effective clock
  * (clock.ts), which advances only while this master can receive reports.
  */
-import type { DetectTiming } from "./timing.js";
+import type { DetectorTiming } from "./timing.js";
 
 /** This many crashes within `failureWindowMs` count as a crash loop. */
 const CRASHES_MIN = 3;
@@ -36,15 +36,15 @@ interface Absence {
  * A host's failures within `failureWindowMs`: the numbers of its crashes and outages (`absences`), and the total length
  * of those outages (`missedMs`).
  */
-export interface FailureSummary {
+export interface HostFailureSummary {
   readonly crashes: number;
   readonly absences: number;
   readonly missedMs: number;
 }
 
 /** The recent crashes and outages of one host, from which the detector decides whether the host is failing. */
-export class FailureHistory {
-  readonly #timing: DetectTiming;
+export class HostFailureHistory {
+  readonly #timing: DetectorTiming;
   #crashes: Crash[] = [];
   #absences: Absence[] = [];
   /** Failures before this time do not count against this host. */
@@ -52,7 +52,7 @@ export class FailureHistory {
   /** The start of the current series of crashes, which is the first crash after a window without crashes. */
   #crashingSinceMs = 0;
 
-  constructor(timing: DetectTiming) {
+  constructor(timing: DetectorTiming) {
     this.#timing = timing;
   }
 
@@ -125,7 +125,7 @@ export class FailureHistory {
     this.excuse(nowMs);
   }
 
-  summary(nowMs: number): FailureSummary {
+  summary(nowMs: number): HostFailureSummary {
     const { crashes, lengths } = this.#since(nowMs - this.#timing.failureWindowMs);
     return { crashes: crashes.length, absences: lengths.length, missedMs: sumOf(lengths) };
   }

@@ -4,7 +4,7 @@
  */
 import type { HostState } from "./types.js";
 
-/** The properties of one host state. `HOST_STATES` has them for each state. */
+/** The properties of one host state. `HOST_STATE_TRAITS` has them for each state. */
 export interface HostStateTraits {
   /**
    * The host runs its replicas as usual. Serving states differ only in whether the host may get new replicas and
@@ -35,7 +35,7 @@ function traits([isServing, allowsBalancing, isTransient, mayReturn, countsAsAwa
 }
 
 // biome-ignore format: the columns are aligned
-export const HOST_STATES: Readonly<Record<HostState, HostStateTraits>> = {
+export const HOST_STATE_TRAITS: Readonly<Record<HostState, HostStateTraits>> = {
   //                    serving  balancing  transient  may return  away  event
   Up:           traits([Y,       Y,         _,         _,          _,    _]),
   Restarted:    traits([Y,       _,         Y,         Y,          _,    _]),

@@ -4,13 +4,13 @@
  */
 
 import { backoffMs } from "../../shared/backoff.js";
-import { spanText } from "../../shared/text/duration.js";
+import { roundedDurationText } from "../../shared/text/duration.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
-import { FailureHistory } from "./failure-history.js";
-import { type RoundTrip, updateRoundTrip } from "./round-trip.js";
-import type { DetectTiming } from "./timing.js";
-import type { ApiProbe, HostState, Liveness, RegisteredHost } from "./types.js";
+import { HostFailureHistory } from "./failure-history.js";
+import { type RoundTripEstimate, updateRoundTripEstimate } from "./round-trip.js";
+import type { DetectorTiming } from "./timing.js";
+import type { ApiProbeResult, HostState, Liveness, RegisteredHost } from "./types.js";
 
 /**
  * The result of checking a report. A "stale" report comes from an earlier start of the host, an older copy of its data
@@ -58,7 +58,7 @@ export class TrackedHost {
   /** Connection attempts of this host to others, from its last report. */
   contacts: readonly PeerContact[] = [];
   /** The round-trip times to the hosts in `contacts`. */
-  roundTrips: ReadonlyMap<HostId, RoundTrip> = new Map();
+  roundTrips: ReadonlyMap<HostId, RoundTripEstimate> = new Map();
   /** Effective time since which this process has been reporting without a long silence. */
   steadySinceMs: number;
   state: HostState = "Unknown";
@@ -77,7 +77,7 @@ export class TrackedHost {
    */
   longSilent = false;
   /** The result of the last API probe since the host's last report. */
-  apiProbe: ApiProbe | undefined;
+  apiProbe: ApiProbeResult | undefined;
   /** The value of the label `machine` in the host's last report. Empty if the report has no such label. */
   machine = "";
   coolUntilMs = -1;
@@ -95,7 +95,7 @@ export class TrackedHost {
    * directory.
    */
   directoryFault = "";
-  readonly failureHistory: FailureHistory;
+  readonly failureHistory: HostFailureHistory;
   /** The effective time of the host's last report. Unlike `baseMs`, it does not change when the timeout restarts. */
   reportedMs = Number.NEGATIVE_INFINITY;
   /**
@@ -107,7 +107,7 @@ export class TrackedHost {
   inMaintenance = false;
   /** When each peer last reported that it cannot reach this host. */
   readonly missedBy = new Map<HostId, number>();
-  readonly #timing: DetectTiming;
+  readonly #timing: DetectorTiming;
   /** How many times in a row the host was Down or failing, so that its replicas were replaced. */
   #failures = 0;
   /**
@@ -126,9 +126,9 @@ export class TrackedHost {
   /** The highest durable log sequence that the host has reported for this data set, across all its starts. */
   #durableSequence = 0;
 
-  constructor(hostId: HostId, timing: DetectTiming, nowMs: number, gaps: number) {
+  constructor(hostId: HostId, timing: DetectorTiming, nowMs: number, gaps: number) {
     this.#timing = timing;
-    this.failureHistory = new FailureHistory(timing);
+    this.failureHistory = new HostFailureHistory(timing);
     this.hostId = hostId;
     this.baseMs = nowMs;
     this.sinceMs = nowMs;
@@ -235,7 +235,7 @@ export class TrackedHost {
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];
     this.roundTrips = new Map(
-      this.contacts.map((to) => [to.hostId, updateRoundTrip(to, this.roundTrips.get(to.hostId))]),
+      this.contacts.map((to) => [to.hostId, updateRoundTripEstimate(to, this.roundTrips.get(to.hostId))]),
     );
   }
 
@@ -309,16 +309,18 @@ export class TrackedHost {
     this.#penalty = Math.max(penaltyMin, isFirst ? 1 : this.#penalty + 1);
   }
 
-  /** Describes the host's recent crashes and outages; empty unless it is failing or `FailureHistory.isUnsteady`. */
+  /** Describes the host's recent crashes and outages; empty unless it is failing or `HostFailureHistory.isUnsteady`. */
   recentFailuresText(nowMs: number): string {
     if (!this.fails(nowMs) && !this.failureHistory.isUnsteady(nowMs)) return "";
     const { crashes, absences, missedMs } = this.failureHistory.summary(nowMs);
     const texts = [
       crashes === 0 ? "" : `crashed ${timesText(crashes)}`,
-      absences === 0 ? "" : `was unreachable for its peers ${timesText(absences)} (${spanText(missedMs)} in total)`,
+      absences === 0
+        ? ""
+        : `was unreachable for its peers ${timesText(absences)} (${roundedDurationText(missedMs)} in total)`,
     ];
     const what = texts.filter((text) => text !== "").join(" and ");
-    return what === "" ? "" : `${what} in the last ${spanText(this.#timing.failureWindowMs)}`;
+    return what === "" ? "" : `${what} in the last ${roundedDurationText(this.#timing.failureWindowMs)}`;
   }
 
   failureText(nowMs: number): string {

@@ -1,10 +1,10 @@
 /** Public interface of master/detect: which hosts are alive, what they reported, and whether the master may act. */
-export { announcedSilences, eventKindOf } from "./announced-silence.js";
+export { eventKindForHostState, findLoggedHostSilences } from "./announced-silence.js";
 export { CurrentReports } from "./current.js";
 export { CLOCK_JUMP_WAIT_MS, type ClockJumpEvent, DeploymentClock } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";
 export type { ReportVerdict } from "./host.js";
-export { HOST_STATES } from "./host-states.js";
+export { HOST_STATE_TRAITS } from "./host-states.js";
 export { type LoadCurves, writeLatencyWeight } from "./load-history.js";
 export {
   type HostReport,
@@ -14,15 +14,15 @@ export {
   ReportStore,
   type ReportView,
 } from "./report-store.js";
-export { type DetectTiming, deriveTiming, timingProblems } from "./timing.js";
+export { type DetectorTiming, deriveDetectorTiming, detectorTimingProblems } from "./timing.js";
 export {
-  type ApiProbe,
+  type ApiProbeResult,
   type DetectorMode,
+  type DetectorModeReason,
   type DetectorView,
   type HostState,
   type HostView,
   type Liveness,
-  type ModeReason,
   type RegisteredHost,
   registeredHosts,
 } from "./types.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { PeerContact } from "../../shared/types/control.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
-import { deriveTiming, FailureDetector } from "./index.js";
+import { deriveDetectorTiming, FailureDetector } from "./index.js";
 import { analyzePeerConnectivity, type PeerConnectionAttempt } from "./isolation.js";
 
 /** A ring in which each host calls the next three. Calls for which `broken` returns true fail. */
@@ -68,7 +68,7 @@ test("the reason names both directions and the reported errors", () => {
   assert.equal(found.get("h1"), "3 of 3 hosts cannot reach it, it cannot reach 3 of 3 hosts (host h0 says: refused)");
 });
 
-const T = deriveTiming(5_000);
+const T = deriveDetectorTiming(5_000);
 const STEP_MS = 250;
 
 class Bench {

@@ -4,7 +4,7 @@
  */
 
 /** Counts all hosts and the silent hosts, in units of machines. */
-export class MachineTally {
+export class SilentMachineCounter {
   readonly #machines = new Map<string, { hosts: number; silent: number }>();
   /** The number of hosts without a `machine` label. Each of them counts as one machine. */
   #hosts = 0;

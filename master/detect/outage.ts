@@ -8,9 +8,9 @@
  * suspension ends when the number of silent hosts has been below the threshold for `downMs`, because a new master would
  * not suspend repairs then either. The suspension ends sooner if 90 % of the hosts are back.
  */
-import type { DetectTiming } from "./timing.js";
+import type { DetectorTiming } from "./timing.js";
 
-/** The input of the outage rules. Both numbers count machines, not hosts (see MachineTally). */
+/** The input of the outage rules. Both numbers count machines, not hosts (see SilentMachineCounter). */
 export interface OutageCounts {
   /**
    * The registered hosts that are expected to report. This excludes hosts that are removed or in maintenance. It also
@@ -22,7 +22,7 @@ export interface OutageCounts {
 }
 
 /** How far repairs are limited: not at all, to a few at a time ("brake"), or completely ("observe"). */
-export type OutageLevel = "none" | "brake" | "observe";
+export type RepairRestriction = "none" | "brake" | "observe";
 
 const BRAKE_SILENT_MIN = 2;
 const BRAKE_PART = 0.2;
@@ -43,14 +43,14 @@ export function isWidespreadFailure({ hosts, silent }: OutageCounts): boolean {
 
 /** Decides from the number of silent machines how far repairs are limited. */
 export class OutageGuard {
-  readonly #timing: DetectTiming;
+  readonly #timing: DetectorTiming;
   /** The number of hosts when the outage began. Undefined while there is no outage. */
   #hostsBefore: number | undefined;
   #backSinceMs: number | undefined;
   /** The last time at which so many hosts were silent that `isWidespreadFailure` was true. */
   #largeAtMs = 0;
 
-  constructor(timing: DetectTiming) {
+  constructor(timing: DetectorTiming) {
     this.#timing = timing;
   }
 
@@ -59,7 +59,7 @@ export class OutageGuard {
    * restart the timeouts of the silent hosts. `areReplaced` is true if every silent host's address now belongs to
    * another host that is reporting, so that none of the silent hosts will return.
    */
-  update(counts: OutageCounts, nowMs: number, areReplaced: boolean): OutageLevel | "ended" {
+  update(counts: OutageCounts, nowMs: number, areReplaced: boolean): RepairRestriction | "ended" {
     const { hosts, silent } = counts;
     const observe = isWidespreadFailure(counts);
     if (observe) this.#largeAtMs = nowMs;
@@ -80,7 +80,7 @@ export class OutageGuard {
     return silent > Math.max(BRAKE_SILENT_MIN, hosts * BRAKE_PART) ? "brake" : "none";
   }
 
-  #whileObserving(isOver: boolean, nowMs: number): OutageLevel | "ended" {
+  #whileObserving(isOver: boolean, nowMs: number): RepairRestriction | "ended" {
     const { outageExitMs, downMs } = this.#timing;
     this.#backSinceMs = isOver ? (this.#backSinceMs ?? nowMs) : undefined;
     if (nowMs - (this.#backSinceMs ?? nowMs) < outageExitMs && nowMs - this.#largeAtMs < downMs) return "observe";

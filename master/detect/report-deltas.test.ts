@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ReportDeltaBuilder } from "../../nodehost/agent/report-delta.js";
 import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
-import { bucketOf } from "../../shared/types/report-sums.js";
+import { reportBucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { ReportStore } from "./index.js";
@@ -121,7 +121,7 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
   const delta = maker.next(report(2, steady(2)));
   const [turn = -1] = delta?.buckets ?? [];
   assert.equal(delta?.buckets.length, 1, "one bucket goes whole each time");
-  assert.ok(delta.info.clusterInfo.every((r) => bucketOf(r.shardId) === turn));
+  assert.ok(delta.info.clusterInfo.every((r) => reportBucketOf(r.shardId) === turn));
   const troubled = (n: number, member: { match: number; silentMs: number }) => (shardId: number) =>
     shardId === 7 ? { progress: [{ replicaId: 2, ...member }] } : steady(n)();
   for (const [n, member] of [
@@ -143,7 +143,7 @@ test("a changed load is reported once, and does not make the planner check a sha
   const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const reports = new ReportStore(INTERVAL_MS);
   // Its bucket is not sent completely in the next reports.
-  const shardId = Array.from({ length: 99 }, (_, i) => i + 1).find((id) => bucketOf(id) > 10) ?? 0;
+  const shardId = Array.from({ length: 99 }, (_, i) => i + 1).find((id) => reportBucketOf(id) > 10) ?? 0;
   const report = (n: number, writesPerSecond: number) => {
     const load = { writesPerSecond, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0 };
     return info(HOST, n, { clusterInfo: [replica(shardId, 1, { isLeader: true, leaderId: 1, load })] });
@@ -169,7 +169,7 @@ test("a change that the checksums do not cover is sent until a master has replie
   const maker = new ReportDeltaBuilder(INTERVAL_MS);
   const refusal = { accepts: "nothing", cause: "log", peerId: "", takesEntries: true } as const;
   // The buckets take turns, and this shard's does not come up.
-  const shardId = [1, 2, 3].find((id) => bucketOf(id) > 8) ?? assert.fail();
+  const shardId = [1, 2, 3].find((id) => reportBucketOf(id) > 8) ?? assert.fail();
   const report = (more: Partial<ClusterInfo>) => ({ ...info(HOST, 1), clusterInfo: [replica(shardId, 1, more)] });
   const sent = (more: Partial<ClusterInfo>) => maker.next(report(more))?.info.clusterInfo.map((one) => one.refusal);
   maker.whole(report({}));
@@ -181,7 +181,7 @@ test("a change that the checksums do not cover is sent until a master has replie
 test("a member that stays silent is reported less and less often, and its return immediately", () => {
   const maker = new ReportDeltaBuilder(INTERVAL_MS);
   // Reports also repeat the buckets in rotation, and reach the bucket of this shard only later.
-  const shardId = [1, 2, 3, 4].find((id) => bucketOf(id) > 8) ?? assert.fail();
+  const shardId = [1, 2, 3, 4].find((id) => reportBucketOf(id) > 8) ?? assert.fail();
   const report = (silentMs: number) => {
     const progress = [{ replicaId: 9, match: 1, silentMs }];
     return info(HOST, 1, { clusterInfo: [replica(shardId, 1, { isLeader: true, commit: 1, progress })] });

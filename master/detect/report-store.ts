@@ -8,8 +8,8 @@
 import type { ClusterInfo, HostDelta, NodeHostInfo } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { isSameMembership, type Membership } from "../../shared/types/membership.js";
-import { isEquivalentRow } from "../../shared/types/report-rows.js";
-import { bucketOf, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
+import { isEquivalentReplicaStatus } from "../../shared/types/report-rows.js";
+import { ReportChecksums, reportBucketOf, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import type { ShardRecord } from "../db/index.js";
 import { LoadHistory } from "./load-history.js";
 import { StoredReplicas } from "./stored.js";
@@ -51,7 +51,7 @@ export interface ReportChecksumMismatch {
  * The highest fencing token that a host has seen in a master's request and obeyed. The token is that master's lineage
  * and term.
  */
-export type HighestMasterFence = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
+export type HighestSeenFencingToken = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only interface of the ReportStore, for the planner. */
 export interface ReportView {
@@ -64,7 +64,7 @@ export interface ReportView {
    * Returns the highest fencing token (a master's lineage and term) that each host has obeyed. The result includes
    * hosts that have sent only deltas (partial reports) and no full report.
    */
-  obeyedFences(): Iterable<HighestMasterFence>;
+  obeyedFences(): Iterable<HighestSeenFencingToken>;
   all(): IterableIterator<HostReport>;
   /** The latest report of a host. */
   of(hostId: HostId): HostReport | undefined;
@@ -103,7 +103,7 @@ interface HostEntry {
    */
   readonly doubles: readonly ClusterInfo[];
   /** The checksums of `byShard`. They are compared with the checksums that the host sends. */
-  readonly sums: ReportSums;
+  readonly sums: ReportChecksums;
   /** Checksum of the last list of stored replicas. */
   logSum: number;
   /** Stored replicas; undefined until the host has listed them since its start. */
@@ -111,7 +111,7 @@ interface HostEntry {
 }
 
 /** The parts of a shard record that also appear in host reports. */
-export type ShardRecordParts = Pick<ShardRecord, "confirmed" | "spec">;
+export type ReportedShardFields = Pick<ShardRecord, "confirmed" | "spec">;
 
 const NO_HOSTS: readonly HostId[] = [];
 const NO_IDS: readonly ReplicaId[] = [];
@@ -123,7 +123,7 @@ export class ReportStore implements ReportView {
   leaderChanges = 0;
   readonly #hosts = new Map<HostId, HostEntry>();
   /** Hosts that have not sent a full report. */
-  readonly #deltaOnlyHosts = new Map<HostId, HighestMasterFence>();
+  readonly #deltaOnlyHosts = new Map<HostId, HighestSeenFencingToken>();
   readonly #shardHosts = new Map<ShardId, readonly HostId[]>();
   /**
    * The shards that have ever had more than one replica on the same host. Such shards are rare. For these shards,
@@ -138,14 +138,17 @@ export class ReportStore implements ReportView {
   #highestReplicaId = 0;
   readonly #heardMs: number;
   #changed = new Set<ShardId>();
-  readonly #known: (shardId: ShardId) => ShardRecordParts | undefined;
+  readonly #known: (shardId: ShardId) => ReportedShardFields | undefined;
 
   /**
    * `takeChanged` reports a shard as changed if its leader has not heard from a member for longer than
    * `reportIntervalMs`. `known` looks up a shard's record in shard 0. The lookup only serves to save memory: where a
    * report equals the record, the store keeps the record's objects instead of the report's.
    */
-  constructor(reportIntervalMs: number, known: (shardId: ShardId) => ShardRecordParts | undefined = () => undefined) {
+  constructor(
+    reportIntervalMs: number,
+    known: (shardId: ShardId) => ReportedShardFields | undefined = () => undefined,
+  ) {
     this.#heardMs = reportIntervalMs;
     this.#known = known;
   }
@@ -179,7 +182,7 @@ export class ReportStore implements ReportView {
   }
 
   #note(hostId: HostId, was: ClusterInfo | undefined, row: ClusterInfo): void {
-    if (was === undefined || !isEquivalentRow(was, row, this.#heardMs)) this.#changed.add(row.shardId);
+    if (was === undefined || !isEquivalentReplicaStatus(was, row, this.#heardMs)) this.#changed.add(row.shardId);
     if (row.isLeader && (was?.isLeader !== true || was.pending !== row.pending)) this.leaderChanges += 1;
     if (row.isLeader) this.#formerLeaders.delete(row.shardId);
     else if (was !== undefined) this.#keepIfLastLeader(hostId, was);
@@ -205,7 +208,7 @@ export class ReportStore implements ReportView {
     const before = this.#hosts.get(info.hostId);
     const byShard = new Map<ShardId, ClusterInfo>();
     const doubles: ClusterInfo[] = [];
-    const sums = new ReportSums();
+    const sums = new ReportChecksums();
     for (const row of info.clusterInfo) {
       const replica = this.#kept(row);
       if (byShard.has(replica.shardId)) {
@@ -294,7 +297,7 @@ export class ReportStore implements ReportView {
     if (wrong.length > 0) {
       const given = new Set(info.clusterInfo.map((row) => row.shardId));
       for (const row of entry.byShard.values()) {
-        if (wrong.includes(bucketOf(row.shardId)) && !given.has(row.shardId)) lose(row);
+        if (wrong.includes(reportBucketOf(row.shardId)) && !given.has(row.shardId)) lose(row);
       }
     }
     const { clusterInfo: _rows, logInfo, logInfoIncluded, ...own } = info;
@@ -345,7 +348,7 @@ export class ReportStore implements ReportView {
     }
   }
 
-  *obeyedFences(): Generator<HighestMasterFence> {
+  *obeyedFences(): Generator<HighestSeenFencingToken> {
     for (const { info } of this.#hosts.values()) yield info;
     yield* this.#deltaOnlyHosts.values();
   }

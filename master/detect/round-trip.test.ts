@@ -1,13 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type RoundTrip, updateRoundTrip } from "./round-trip.js";
+import { type RoundTripEstimate, updateRoundTripEstimate } from "./round-trip.js";
 
 /** The round trip after runs of reports that each have the same measurement. */
 function roundTripAfter(...runs: (readonly [reports: number, micros: number])[]): number | undefined {
-  let line: RoundTrip | undefined;
+  let line: RoundTripEstimate | undefined;
   for (const [reports, roundTripMicros] of runs) {
     const contact = { hostId: "far", connected: true, failingMs: 0, why: "", roundTripMicros };
-    for (let i = 0; i < reports; i++) line = updateRoundTrip(contact, line);
+    for (let i = 0; i < reports; i++) line = updateRoundTripEstimate(contact, line);
   }
   return line?.roundTripMicros;
 }

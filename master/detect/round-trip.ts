@@ -8,7 +8,7 @@ import type { PeerContact } from "../../shared/types/control.js";
 const PERIOD_REPORTS = 60;
 
 /** The measured round-trip time of the link between two hosts, and the state of the current measurement period. */
-export interface RoundTrip {
+export interface RoundTripEstimate {
   /** The shortest round trip in the last complete period and in the current one; 0 during the first period. */
   readonly roundTripMicros: number;
   /** The number of measurements in the current period. */
@@ -17,10 +17,13 @@ export interface RoundTrip {
   readonly shortest: number;
 }
 
-const NOT_MEASURED: RoundTrip = { roundTripMicros: 0, reports: 0, shortest: Number.POSITIVE_INFINITY };
+const NOT_MEASURED: RoundTripEstimate = { roundTripMicros: 0, reports: 0, shortest: Number.POSITIVE_INFINITY };
 
 /** Adds the measurement in a host's report to the record `last`, and returns the new record. */
-export function updateRoundTrip({ roundTripMicros: micros = 0 }: PeerContact, last = NOT_MEASURED): RoundTrip {
+export function updateRoundTripEstimate(
+  { roundTripMicros: micros = 0 }: PeerContact,
+  last = NOT_MEASURED,
+): RoundTripEstimate {
   if (micros === 0) return last;
   const [reports, shortest] = [last.reports + 1, Math.min(last.shortest, micros)];
   if (reports === PERIOD_REPORTS) return { ...NOT_MEASURED, roundTripMicros: shortest };

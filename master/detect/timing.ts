@@ -12,7 +12,7 @@ import {
   deriveControlTiming,
 } from "../../shared/config/timing.js";
 
-export interface DetectTiming extends ControlTiming {
+export interface DetectorTiming extends ControlTiming {
   /** Maximum time for which a new leader waits for reports. Hosts that are gone must not stop repairs permanently. */
   readonly warmUpCapMs: number;
   /**
@@ -59,7 +59,7 @@ export interface DetectTiming extends ControlTiming {
   readonly reachMs: number;
 }
 
-export function deriveTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectTiming {
+export function deriveDetectorTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectorTiming {
   const control = deriveControlTiming(downMs);
   return {
     ...control,
@@ -81,7 +81,7 @@ export function deriveTiming(downMs: number = DOWN_AFTER_DEFAULT_MS): DetectTimi
 }
 
 /** Validates the timeouts, and returns one message for each problem. The result is empty if they are valid. */
-export function timingProblems(t: DetectTiming): string[] {
+export function detectorTimingProblems(t: DetectorTiming): string[] {
   const problems = controlTimingProblems(t);
   if (!(t.downMs >= DOWN_AFTER_MIN_MS && t.downMs <= DOWN_AFTER_MAX_MS)) {
     problems.push(`downMs ${t.downMs}, expected ${DOWN_AFTER_MIN_MS} to ${DOWN_AFTER_MAX_MS}`);

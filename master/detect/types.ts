@@ -2,7 +2,7 @@
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { DataSetId, HostId, Incarnation, ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
-import type { RoundTrip } from "./round-trip.js";
+import type { RoundTripEstimate } from "./round-trip.js";
 
 /**
  * The state of a host, as the failure detector sees it:
@@ -43,7 +43,7 @@ export type HostState =
 export type Liveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
 
 /** The result of probing a silent host on its API port, both directly and through other hosts. */
-export type ApiProbe =
+export type ApiProbeResult =
   | { readonly kind: "pending" }
   | { readonly kind: "unanswered"; readonly why: string }
   | {
@@ -104,7 +104,7 @@ export interface HostView {
   /**
    * The result of probing the silent host's API port. Undefined while the host is fresh, or if it is not registered.
    */
-  readonly apiProbe?: ApiProbe | undefined;
+  readonly apiProbe?: ApiProbeResult | undefined;
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;
@@ -123,7 +123,7 @@ export interface HostView {
    */
   readonly reached: boolean;
   /** The round-trip times from this host to the few peers that it probes. */
-  readonly roundTrips?: ReadonlyMap<HostId, RoundTrip>;
+  readonly roundTrips?: ReadonlyMap<HostId, RoundTripEstimate>;
   readonly reason: string;
 }
 
@@ -140,7 +140,7 @@ export type DetectorMode = "standby" | "warming" | "normal" | "braked" | "observ
  * Why the masters stop or limit their changes. The planner shows these reasons in its list of what it is waiting for
  * (master/plan/waits.ts).
  */
-export type ModeReason =
+export type DetectorModeReason =
   | { readonly kind: "standby" | "reconnected" | "warmUp" | "braked" }
   | { readonly kind: "deaf"; readonly cause: "link" | "probes" }
   /**
@@ -160,7 +160,7 @@ export interface DetectorView {
   readonly effectiveMs: number;
   readonly mode: DetectorMode;
   /** Why the mode is not "normal", and which failed zones the masters are waiting for. */
-  readonly reasons: readonly ModeReason[];
+  readonly reasons: readonly DetectorModeReason[];
   /** This master leads, and its connection to NATS works. */
   readonly connected: boolean;
   /** This master has led for less than `warmUpMs`. Hosts that start together with it may not be registered yet. */

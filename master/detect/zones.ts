@@ -3,14 +3,14 @@
  * are usually temporary, so the zone's hosts do not count as Down until `zoneHoldMs` has passed.
  */
 import type { OutageCounts } from "./outage.js";
-import type { ModeReason } from "./types.js";
+import type { DetectorModeReason } from "./types.js";
 
 const HOSTS_MIN = 3;
 const OUT_PART = 0.55;
 const OTHERS_PART = 0.1;
 
 /** Tracks the failed zones, whose hosts do not count as Down until `zoneHoldMs` has passed. */
-export class ZoneGuard {
+export class ZoneOutageGuard {
   readonly #holdMs: number;
   /** Failed zones, with the time of their failure. */
   readonly #outSinceMs = new Map<string, number>();
@@ -42,7 +42,7 @@ export class ZoneGuard {
   }
 
   /** Returns one reason for each failed zone whose replicas are not being replaced yet. */
-  reasons(nowMs: number): ModeReason[] {
+  reasons(nowMs: number): DetectorModeReason[] {
     const held = [...this.#outSinceMs].filter(([zone]) => this.holds(zone, nowMs));
     return held.map(([zone, sinceMs]) => ({ kind: "zoneDown", zone, leftMs: this.#holdMs - (nowMs - sinceMs) }));
   }

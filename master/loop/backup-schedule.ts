@@ -10,7 +10,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { BackupOptions } from "../backup/index.js";
-import { type BackupScheduleRecord, supports } from "../db/index.js";
+import { type BackupScheduleRecord, isFeatureEnabled } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 import { nextCronTime } from "./cron.js";
@@ -25,13 +25,13 @@ const SHARDS_WAIT_MS = 600_000;
 const CLOCKS_DIFFER_MS = 300_000;
 
 /** The options of the scheduled backups, with the cron expression that says when they are due. */
-export type ScheduledBackup = BackupOptions & { readonly expression: string };
+export type ScheduledBackupOptions = BackupOptions & { readonly expression: string };
 
 /** Starts the scheduled backups on the leading master, and makes up for missed ones. */
 export class BackupSchedule {
   readonly #env: Env;
   readonly #master: Master;
-  readonly #options: ScheduledBackup;
+  readonly #options: ScheduledBackupOptions;
   /** The last time at which this master did not lead. */
   #followedAtMs: number;
   /**
@@ -42,7 +42,7 @@ export class BackupSchedule {
   #next = { afterMs: -1, atMs: 0 };
   #working: Promise<void> | undefined;
 
-  constructor(env: Env, master: Master, options: ScheduledBackup) {
+  constructor(env: Env, master: Master, options: ScheduledBackupOptions) {
     this.#env = env;
     this.#master = master;
     this.#options = options;
@@ -97,7 +97,7 @@ export class BackupSchedule {
 
   async #save(schedule: BackupScheduleRecord): Promise<void> {
     const { store } = this.#master;
-    if (supports(store, "setBackupSchedule")) await store.commit({ kind: "setBackupSchedule", schedule });
+    if (isFeatureEnabled(store, "setBackupSchedule")) await store.commit({ kind: "setBackupSchedule", schedule });
   }
 
   #finish(doneUntilMs: number): Promise<void> {

@@ -6,14 +6,14 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import type { DetectTiming, FailureDetector } from "../detect/index.js";
-import { type Store, transferToNextMaster } from "../members/index.js";
+import type { DetectorTiming, FailureDetector } from "../detect/index.js";
+import { type MasterStore, transferToNextMaster } from "../members/index.js";
 
 export interface CutOffLeaderHandoverOptions {
   readonly env: Pick<Env, "now" | "logger">;
-  readonly store: Store;
+  readonly store: MasterStore;
   readonly detector: Pick<FailureDetector, "hears">;
-  readonly timing: DetectTiming;
+  readonly timing: DetectorTiming;
 }
 
 /** Transfers the leadership to the next master if the leading master receives no reports from the hosts. */

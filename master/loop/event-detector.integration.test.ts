@@ -3,17 +3,17 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
 import type { Plan, PlanView } from "../plan/index.js";
-import { waitsText } from "../plan/index.js";
-import { EventDetector } from "./event-detector.js";
+import { describeWaitReasons } from "../plan/index.js";
+import { ChangeEventDetector } from "./event-detector.js";
 
-function events(news: EventDetector, view: PlanView, plan: Plan | undefined): string[] {
+function events(news: ChangeEventDetector, view: PlanView, plan: Plan | undefined): string[] {
   assert.ok(plan !== undefined);
   return news.of(view, plan).flatMap((c) => (c.kind === "appendEvent" ? [`${c.event} ${c.subject}`] : []));
 }
 
 test("after a broker outage no shard is reported as without quorum, except those that lost it", () => {
   const world = World.ready(4, [{}, {}, {}]);
-  const news = new EventDetector();
+  const news = new ChangeEventDetector();
   const reported: string[] = [];
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {
@@ -47,7 +47,7 @@ for (const [name, voters] of [
 ] as const) {
   test(`after a power cut new masters do not wait for a host with ${name} that died long before`, () => {
     const world = World.ready(3, [{ voters }]);
-    const news = new EventDetector();
+    const news = new ChangeEventDetector();
     const old = [1, 2, 3].find((i) => world.host(i).replicas.size === 0) ?? 3;
     const others = [1, 2, 3].filter((i) => i !== old);
     world.kill(old);
@@ -60,7 +60,7 @@ for (const [name, voters] of [
     world.masters[1] = new WorldMaster(TIMING, world.nowMs);
     world.failover(1);
     world.run(2 * TIMING.downMs);
-    assert.match(waitsText(world.view().detector.reasons), new RegExp(`waiting for h${others.join(", h")}$`));
+    assert.match(describeWaitReasons(world.view().detector.reasons), new RegExp(`waiting for h${others.join(", h")}$`));
     for (const i of others) world.start(i);
     assert.ok(world.runUntil(() => world.view().detector.mode === "normal", 3 * TIMING.downMs));
   });
@@ -68,7 +68,7 @@ for (const [name, voters] of [
 
 /** Steps a world, and collects the events about shards and the highest number of unavailable ones. */
 function watched(world: World) {
-  const news = new EventDetector();
+  const news = new ChangeEventDetector();
   const seen = { events: [] as string[], unavailable: 0 };
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {

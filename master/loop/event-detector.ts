@@ -3,10 +3,16 @@
  * quorum or cannot be repaired, and large outages. It also records the hosts that have been silent for long.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import type { Command, Severity } from "../db/index.js";
-import { announcedSilences, type DetectorMode, eventKindOf, HOST_STATES, type HostState } from "../detect/index.js";
+import type { MasterCommand, Severity } from "../db/index.js";
+import {
+  type DetectorMode,
+  eventKindForHostState,
+  findLoggedHostSilences,
+  HOST_STATE_TRAITS,
+  type HostState,
+} from "../detect/index.js";
 import type { Plan, PlanView, ShardHealth } from "../plan/index.js";
-import { waitsText } from "../plan/index.js";
+import { describeWaitReasons } from "../plan/index.js";
 
 const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severity>([
   ["quorumLost", "alert"],
@@ -20,7 +26,7 @@ const HEALTHS: ReadonlyMap<ShardHealth, Severity> = new Map<ShardHealth, Severit
 const SHARDS_MAX = 32;
 
 /** Compares consecutive cycles of the leading master, and turns the changes into events for the event log. */
-export class EventDetector {
+export class ChangeEventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
@@ -42,7 +48,7 @@ export class EventDetector {
     this.#isFailingAlike = false;
   }
 
-  of(view: PlanView, plan: Plan): Command[] {
+  of(view: PlanView, plan: Plan): MasterCommand[] {
     return [
       ...this.#modeNews(view),
       ...this.#alikeNews(view),
@@ -53,7 +59,7 @@ export class EventDetector {
     ];
   }
 
-  #modeNews({ detector, wallClockMs: atMs }: PlanView): Command[] {
+  #modeNews({ detector, wallClockMs: atMs }: PlanView): MasterCommand[] {
     const was = this.#mode;
     const { mode, reasons } = detector;
     this.#mode = mode;
@@ -61,11 +67,11 @@ export class EventDetector {
     const ended = mode === "normal" && (was === "observer" || was === "braked");
     if (was === mode || !(grave || ended)) return [];
     const severity: Severity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
-    const text = ended ? "repairs continue as usual" : waitsText(reasons);
+    const text = ended ? "repairs continue as usual" : describeWaitReasons(reasons);
     return [{ kind: "appendEvent", severity, event: `mode.${mode}`, subject: "", text, atMs }];
   }
 
-  #alikeNews({ detector: { failingAlike: hostIds }, wallClockMs: atMs }: PlanView): Command[] {
+  #alikeNews({ detector: { failingAlike: hostIds }, wallClockMs: atMs }: PlanView): MasterCommand[] {
     if (this.#isFailingAlike === (hostIds !== undefined)) return [];
     this.#isFailingAlike = hostIds !== undefined;
     const about = { kind: "appendEvent", subject: "", atMs } as const;
@@ -76,7 +82,7 @@ export class EventDetector {
         ...about,
         severity: "alert",
         event: "hosts.failingAlike",
-        text: waitsText([{ kind: "failingAlike", hostIds }]),
+        text: describeWaitReasons([{ kind: "failingAlike", hostIds }]),
       },
     ];
   }
@@ -85,20 +91,20 @@ export class EventDetector {
    * Returns events for hosts whose state has changed. A silent host is announced only once, even if a new leading
    * master or a reconnect to NATS restarts the host's timeout.
    */
-  #hostNews({ db, detector, wallClockMs: atMs }: PlanView): Command[] {
+  #hostNews({ db, detector, wallClockMs: atMs }: PlanView): MasterCommand[] {
     if (this.#hosts.size === 0) {
-      for (const [hostId, { state }] of announcedSilences(db.events)) this.#hosts.set(hostId, state);
+      for (const [hostId, { state }] of findLoggedHostSilences(db.events)) this.#hosts.set(hostId, state);
     }
-    const news: Command[] = [];
+    const news: MasterCommand[] = [];
     for (const { hostId, state, reason } of detector.hosts.values()) {
       const was = this.#hosts.get(hostId);
       if ((was === "Disconnected" || was === "Down") && (state === "Unknown" || state === "Disconnected")) continue;
       this.#hosts.set(hostId, state);
       if (was === undefined || was === state) continue;
-      if (!HOST_STATES[state].raisesEvent && !HOST_STATES[was].raisesEvent) continue;
-      const severity = HOST_STATES[state].raisesEvent ? "warning" : "info";
+      if (!HOST_STATE_TRAITS[state].raisesEvent && !HOST_STATE_TRAITS[was].raisesEvent) continue;
+      const severity = HOST_STATE_TRAITS[state].raisesEvent ? "warning" : "info";
       const text = reason === "" ? `was ${was}` : `was ${was}: ${reason}`;
-      news.push({ kind: "appendEvent", severity, event: eventKindOf(state), subject: hostId, text, atMs });
+      news.push({ kind: "appendEvent", severity, event: eventKindForHostState(state), subject: hostId, text, atMs });
     }
     return news;
   }
@@ -109,7 +115,7 @@ export class EventDetector {
    * Each outage is recorded only once, so that the record does not come back after an operator has undone it. Hosts
    * without members are skipped, because their silence never counts towards a large outage.
    */
-  #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
+  #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): MasterCommand[] {
     if (!detector.mayPlan || observeOnly !== "") return [];
     const hostIds: string[] = [];
     for (const { hostId, longSilent } of detector.hosts.values()) {
@@ -127,10 +133,10 @@ export class EventDetector {
    * Returns an event when one of a shard's replicas stops keeping up. Also returns an event for each damaged replica,
    * because that replica's disk is suspect.
    */
-  #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): Command[] {
+  #stalls({ wallClockMs: atMs, reports }: PlanView, { shards }: Plan): MasterCommand[] {
     const known = this.#troubled;
     this.#troubled = new Set();
-    const news: Command[] = [];
+    const news: MasterCommand[] = [];
     for (const { shardId, troubles = [] } of shards) {
       if (troubles.length === 0) continue;
       const damaged = reports.replicasOf(shardId).filter(({ info }) => info?.trouble?.kind === "damaged");
@@ -143,10 +149,10 @@ export class EventDetector {
     return news;
   }
 
-  #shardNews({ detector, wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {
+  #shardNews({ detector, wallClockMs: atMs }: PlanView, { shards }: Plan): MasterCommand[] {
     // Without current reports the health of shards is unknown.
     if (!detector.mayRestart) return [];
-    const news: Command[] = [];
+    const news: MasterCommand[] = [];
     const now = new Map<ShardId, ShardHealth>();
     for (const { shardId, health, waits } of shards) {
       const severity = HEALTHS.get(health);
@@ -154,7 +160,14 @@ export class EventDetector {
       now.set(shardId, health);
       if (this.#shards.get(shardId) === health || news.length >= SHARDS_MAX) continue;
       const event = `shard.${health}`;
-      news.push({ kind: "appendEvent", severity, event, subject: `shard:${shardId}`, text: waitsText(waits), atMs });
+      news.push({
+        kind: "appendEvent",
+        severity,
+        event,
+        subject: `shard:${shardId}`,
+        text: describeWaitReasons(waits),
+        atMs,
+      });
     }
     for (const [shardId, health] of this.#shards) {
       if (now.has(shardId) || news.length >= SHARDS_MAX) continue;

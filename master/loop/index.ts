@@ -1,5 +1,5 @@
 /** Public interface of master/loop: a running master and its operations. */
-export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
+export { LEADER_LOOP_STEPS, type LeaderLoopStep } from "./leader-loop.js";
 export { Master, type MasterOptions } from "./master.js";
-export { checkSchedules, type ScheduleOptions, Schedules } from "./schedules.js";
+export { checkSchedules, ScheduledJobRunner, type ScheduledJobRunnerOptions } from "./schedules.js";
 export type { ScrubProgress } from "./scrub.js";

@@ -6,7 +6,7 @@ import { DISCOVER_SUBJECT, deltaSubject, reportSubject } from "../../shared/bus/
 import { silentLogger } from "../../shared/env/env.js";
 import { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
-import { ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
+import { ReportChecksums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
 import {
   decodeDiscoverReply,
   decodeReportReply,
@@ -16,9 +16,9 @@ import {
 } from "../../shared/wire/index.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import { DeploymentClock, deriveTiming, FailureDetector, ReportStore } from "../detect/index.js";
-import { Ingest } from "./ingest.js";
-import { Dispatcher } from "./request-dispatch.js";
+import { DeploymentClock, deriveDetectorTiming, FailureDetector, ReportStore } from "../detect/index.js";
+import { MasterBusReceiver } from "./ingest.js";
+import { HostRequestDispatcher } from "./request-dispatch.js";
 
 const DEPLOYMENT = 1;
 const NO_ROWS = { hosts: [], removedHostIds: [], shards: [] };
@@ -30,12 +30,12 @@ async function rig() {
   const { env } = world.hostEnv(silentLogger);
   const broker = new SimBroker({ env });
   const [bus, hosts] = [broker.createBus("master"), broker.createBus("hosts")];
-  const detector = new FailureDetector(deriveTiming(5_000), env.now());
+  const detector = new FailureDetector(deriveDetectorTiming(5_000), env.now());
   detector.onLink(true, env.now());
   const reports = new ReportStore(1_000);
-  const dispatcher = new Dispatcher(bus, env, DEPLOYMENT);
+  const dispatcher = new HostRequestDispatcher(bus, env, DEPLOYMENT);
   const state = { news: 0, members: 0, unverified: [] as string[] };
-  const ingest = new Ingest({
+  const ingest = new MasterBusReceiver({
     clock: new DeploymentClock(),
     downAfterMs: 5_000,
     snapshotRate: () => 0,
@@ -76,7 +76,7 @@ async function rig() {
   return { world, env, detector, reports, state, whole, delta, publish, discover };
 }
 
-function deltaOf(report: NodeHostInfo, sums: readonly number[] = new ReportSums().toArray()): HostDelta {
+function deltaOf(report: NodeHostInfo, sums: readonly number[] = new ReportChecksums().toArray()): HostDelta {
   return { info: report, gone: [], buckets: [], sums, logSum: storedReplicasChecksum([]) };
 }
 
@@ -105,7 +105,7 @@ test("a host known only by a delta is asked for a full report, and ignored until
 test("a delta that differs from the stored report triggers a request for its buckets; an equal one does not", async () => {
   const { reports, state, whole, delta } = await rig();
   await whole(info("h1", 1, { clusterInfo: [replica(1, 1)], logInfoIncluded: true }));
-  const sums = new ReportSums();
+  const sums = new ReportChecksums();
   sums.add(replica(1, 1));
   const before = state.news;
   reports.takeChanged();
@@ -162,7 +162,7 @@ test("a large report is read in slices; the host's next report is read after it,
   };
   poll();
   publish(reportSubject(DEPLOYMENT), encodeNodeHostInfo(large));
-  const sums = new ReportSums();
+  const sums = new ReportChecksums();
   for (const row of rows) sums.add(row);
   const reply = await delta(deltaOf(info("h1", 2), sums.toArray()));
   watching.on = false;

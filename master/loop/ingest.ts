@@ -17,17 +17,17 @@ import { LIMITS } from "../../shared/limits.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
-import { FEATURE_LEVEL, FIRST_LEVEL_REQUIRING_HOSTS } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, FIRST_LEVEL_NEEDING_ALL_HOSTS } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   decodeDiscoverRequest,
   decodeHostDelta,
   decodeHostResult,
+  decodeNodeHostInfoInSteps,
   decodeRegistryRequest,
   encodeDiscoverReply,
   encodeRegistryView,
   encodeReportReply,
-  readNodeHostInfo,
 } from "../../shared/wire/index.js";
 import type {
   DeploymentClock,
@@ -36,16 +36,16 @@ import type {
   ReportStore,
   ReportVerdict,
 } from "../detect/index.js";
-import type { Dispatcher } from "./request-dispatch.js";
+import type { HostRequestDispatcher } from "./request-dispatch.js";
 
-export interface IngestOptions {
+export interface MasterBusReceiverOptions {
   readonly env: Env;
   readonly slicer: Pick<TimeSlicer, "run">;
   readonly bus: Bus;
   readonly deploymentId: number;
   readonly detector: FailureDetector;
   readonly reports: ReportStore;
-  readonly dispatcher: Dispatcher;
+  readonly dispatcher: HostRequestDispatcher;
   /** Returns this master's term and lineage while it leads an initialised deployment; otherwise undefined. */
   readonly leading: () => { readonly term: number; readonly lineage: number } | undefined;
   /** Returns one page of the registry, which tells hosts and clients which replica is on which host. */
@@ -84,8 +84,8 @@ interface Heard {
 }
 
 /** Receives and processes the messages that hosts and clients send to the masters over NATS. */
-export class Ingest {
-  readonly #options: IngestOptions;
+export class MasterBusReceiver {
+  readonly #options: MasterBusReceiverOptions;
   #subscriptions: BusSubscription[] = [];
   #malformed = 0;
   /** Hosts that were asked for missing data, with the time of the request. */
@@ -105,7 +105,7 @@ export class Ingest {
    */
   #olderUnreportedMs = Number.NEGATIVE_INFINITY;
 
-  constructor(options: IngestOptions) {
+  constructor(options: MasterBusReceiverOptions) {
     this.#options = options;
   }
 
@@ -121,8 +121,8 @@ export class Ingest {
    */
   levelOfUnreportedHosts(withinMs: number): number {
     return this.#options.env.now() - this.#olderUnreportedMs < withinMs
-      ? FIRST_LEVEL_REQUIRING_HOSTS - 1
-      : FEATURE_LEVEL;
+      ? FIRST_LEVEL_NEEDING_ALL_HOSTS - 1
+      : FEATURE_LEVEL_MAX;
   }
 
   start(): void {
@@ -202,7 +202,7 @@ export class Ingest {
    */
   *#report(message: BusMessage): SteppedComputation<void> {
     const { env, detector, reports, deploymentId } = this.#options;
-    const info = yield* readNodeHostInfo(message.payload);
+    const info = yield* decodeNodeHostInfoInSteps(message.payload);
     if (info.deploymentId !== deploymentId) return;
     if (message.unverified !== undefined) this.#options.onUnverified(info.hostId, message.unverified);
     this.#pulls.delete(info.hostId);
@@ -233,7 +233,7 @@ export class Ingest {
     this.#pulls.delete(info.hostId);
     if (!reports.takesDelta(info)) {
       reports.onDeltaOnlyHost(info);
-      if (info.featureLevel < FEATURE_LEVEL) this.#olderUnreportedMs = env.now();
+      if (info.featureLevel < FEATURE_LEVEL_MAX) this.#olderUnreportedMs = env.now();
       this.#incomplete.add(info.hostId);
       this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });
       return;

@@ -4,7 +4,7 @@
  * the transfers that follow within one period share a single event.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import type { Command } from "../db/index.js";
+import type { MasterCommand } from "../db/index.js";
 import type { Plan, PlanView } from "../plan/index.js";
 
 const PERIOD_MS_MAX = 60_000;
@@ -28,7 +28,7 @@ export class LeaderTransferEvents {
     this.#nextMs = Number.NEGATIVE_INFINITY;
   }
 
-  of({ db, detector, config, requestedLeaders, wallClockMs: atMs }: PlanView, { actions }: Plan): Command[] {
+  of({ db, detector, config, requestedLeaders, wallClockMs: atMs }: PlanView, { actions }: Plan): MasterCommand[] {
     const planned = new Set<string>();
     for (const action of actions) {
       if (action.kind !== "request" || action.request.action.kind !== "transferLeader") continue;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, pause, silentLogger } from "../../shared/env/env.js";
 import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
-import type { Priority } from "../../shared/scheduling/slicer.js";
+import type { ComputationPriority } from "../../shared/scheduling/slicer.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import { CONFIG, DEPLOYMENT } from "../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../test/sim/planner/planner-world.js";
@@ -38,7 +38,7 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
     return { ...db, shards: Object.create(db.shards, { size: { value: 300_000 } }) };
   };
   const plans: { readonly beginMs: number; readonly endMs: number }[] = [];
-  const run = async <T>(work: SteppedComputation<T>, priority: Priority): Promise<T> => {
+  const run = async <T>(work: SteppedComputation<T>, priority: ComputationPriority): Promise<T> => {
     const result = runAllSteps(work);
     for (let slice = 0; priority === "urgent" && slice < SLICES; slice++) {
       // Early in the plan, so that shard 0 confirms the leadership again long before the plan ends.

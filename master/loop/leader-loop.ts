@@ -8,15 +8,15 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { Command } from "../db/index.js";
+import type { MasterCommand } from "../db/index.js";
 import { type FailureDetector, type ReportStore, registeredHosts } from "../detect/index.js";
-import type { Store } from "../members/index.js";
+import type { MasterStore } from "../members/index.js";
 import {
   DirtyShards,
+  EMPTY_PLAN_MEMORY,
   maxFeatureLevelOfHosts,
-  NO_MEMORY,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -24,28 +24,28 @@ import {
   type PlannerModuleResult,
   type PlanView,
   planHostRecordUpdates,
-  planIncrementally,
+  runPlanningPassInSteps,
   VoterSpreadTracker,
 } from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
-import { EventDetector } from "./event-detector.js";
+import { ChangeEventDetector } from "./event-detector.js";
 import { EventLogger } from "./event-log.js";
 import { LeaderTransferEvents } from "./leader-events.js";
-import { type Fence, LeadershipProof } from "./leadership-proof.js";
+import { type LeaderFencingToken, LeadershipVerifier } from "./leadership-proof.js";
 import { InitialReportPhase } from "./report-intake.js";
-import type { Dispatcher } from "./request-dispatch.js";
+import type { HostRequestDispatcher } from "./request-dispatch.js";
 import { RequestedLeaders } from "./requested-leaders.js";
 
 export interface LeaderLoopOptions {
   readonly env: Env;
   readonly slicer: Pick<TimeSlicer, "run">;
-  readonly store: Pick<Store, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
+  readonly store: Pick<MasterStore, "leadership" | "catchUp" | "lineage" | "view" | "commit" | "propose">;
   readonly detector: Pick<
     FailureDetector,
     "onLeadership" | "gapsUntil" | "setHosts" | "setMaintenances" | "tick" | "view" | "onCoverage"
   >;
   readonly reports: ReportStore;
-  readonly dispatcher: Pick<Dispatcher, "set" | "refusals" | "clear">;
+  readonly dispatcher: Pick<HostRequestDispatcher, "set" | "refusals" | "clear">;
   readonly bootstrapGuard: Pick<
     BootstrapGuard,
     "whyNotInitialised" | "whyObserveOnly" | "isListening" | "callRoll" | "stop"
@@ -67,7 +67,7 @@ export interface LeaderLoopOptions {
   /** Called after each complete cycle of a leader. */
   readonly onCycle: () => void;
   /** Called at the end of each step of a cycle. */
-  readonly onStep: (step: LoopStep) => void;
+  readonly onStep: (step: LeaderLoopStep) => void;
 }
 
 /**
@@ -75,8 +75,8 @@ export interface LeaderLoopOptions {
  * master may act), `planned`, `dispatched` (requests sent), `proposed` (commands proposed to shard 0), `recorded`
  * (their results received).
  */
-export const LOOP_STEPS = ["tookOver", "planned", "dispatched", "proposed", "recorded"] as const;
-export type LoopStep = (typeof LOOP_STEPS)[number];
+export const LEADER_LOOP_STEPS = ["tookOver", "planned", "dispatched", "proposed", "recorded"] as const;
+export type LeaderLoopStep = (typeof LEADER_LOOP_STEPS)[number];
 
 /** Minimum delay of a cycle, so that changes that arrive together are handled by one cycle. */
 const GATHER_MS = 20;
@@ -101,19 +101,19 @@ const COMMITS_AT_ONCE = 256;
  */
 export class LeaderLoop {
   readonly #options: LeaderLoopOptions;
-  readonly #leadershipProof: LeadershipProof;
+  readonly #leadershipProof: LeadershipVerifier;
   #timer: TimerHandle | undefined;
   #soon: TimerHandle | undefined;
   #cycling: Promise<void> | undefined;
   #again = false;
   #stopped = false;
-  #memory: PlanMemory = NO_MEMORY;
+  #memory: PlanMemory = EMPTY_PLAN_MEMORY;
   #plan: Plan | undefined;
   #registryRevision = -1;
   #maintenanceRevision = -1;
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
-  readonly #eventDetector = new EventDetector();
+  readonly #eventDetector = new ChangeEventDetector();
   readonly #leaderEvents = new LeaderTransferEvents();
   readonly #log: EventLogger;
   readonly #dirtyShards = new DirtyShards();
@@ -133,16 +133,16 @@ export class LeaderLoop {
 
   constructor(options: LeaderLoopOptions) {
     this.#options = options;
-    this.#leadershipProof = new LeadershipProof(options);
+    this.#leadershipProof = new LeadershipVerifier(options);
     this.#log = new EventLogger(options.env.logger);
     this.#requestedLeaders = new RequestedLeaders(options.env);
   }
 
   /**
    * The fencing token (term and lineage) of this master's leadership; undefined while it may not act as the leader. See
-   * `LeadershipProof`.
+   * `LeadershipVerifier`.
    */
-  get fence(): Fence | undefined {
+  get fence(): LeaderFencingToken | undefined {
     return this.#leadershipProof.fence;
   }
 
@@ -342,7 +342,7 @@ export class LeaderLoop {
     if (this.#leadershipProof.taken === undefined) return;
     this.#leadershipProof.giveUp();
     this.#plan = undefined;
-    this.#memory = NO_MEMORY;
+    this.#memory = EMPTY_PLAN_MEMORY;
     this.#dirtyShards.clear();
     this.#spread = new VoterSpreadTracker();
     this.#intake.clear();
@@ -394,7 +394,7 @@ export class LeaderLoop {
    */
   async #raiseFeatureLevel(view: PlanView): Promise<void> {
     const { db, observeOnly } = view;
-    if (observeOnly !== "" || db.scheduler.paused || db.featureLevel >= FEATURE_LEVEL) return;
+    if (observeOnly !== "" || db.scheduler.paused || db.featureLevel >= FEATURE_LEVEL_MAX) return;
     const { raiseFeatureLevel, env } = this.#options;
     try {
       await raiseFeatureLevel(maxFeatureLevelOfHosts(view));
@@ -428,7 +428,7 @@ export class LeaderLoop {
     const seed = env.random.int(0x7fffffff);
     const { waiting } = this.#dirtyShards;
     const plan = await slicer.run(
-      planIncrementally({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, seed),
+      runPlanningPassInSteps({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, seed),
       "urgent",
     );
     this.#planMs = env.now() - startMs;
@@ -441,9 +441,9 @@ export class LeaderLoop {
    * commands that record this cycle's events and lost hosts. If shard 0 rejects a command, the state of shard 0 has
    * changed since planning, and the next cycle takes that into account.
    */
-  async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
+  async #record(actions: readonly PlannedAction[], news: readonly MasterCommand[]): Promise<number> {
     const { store, env } = this.#options;
-    const commands: Command[] = [...news];
+    const commands: MasterCommand[] = [...news];
     for (const action of actions) if (action.kind === "commit") commands.push(action.command);
     for (let at = 0; at < commands.length; at += COMMITS_AT_ONCE) {
       const batch = commands.slice(at, at + COMMITS_AT_ONCE);

@@ -4,13 +4,13 @@ import { test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
-import { LeadershipProof } from "./leadership-proof.js";
+import { LeadershipVerifier } from "./leadership-proof.js";
 
 function rig() {
   const world = new VirtualWorld(1);
   const { env } = world.hostEnv(silentLogger);
   const state = { term: 3, leading: true, gaps: 0, reachable: true, proofs: 0 };
-  const leadershipProof = new LeadershipProof({
+  const leadershipProof = new LeadershipVerifier({
     env,
     detector: { gapsUntil: () => state.gaps },
     store: {

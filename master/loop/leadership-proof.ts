@@ -7,17 +7,17 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { FailureDetector } from "../detect/index.js";
-import type { Store } from "../members/index.js";
+import type { MasterStore } from "../members/index.js";
 
 /** The fencing token of a leading master: the term and the lineage of shard 0 in which it leads. */
-export interface Fence {
+export interface LeaderFencingToken {
   readonly term: number;
   readonly lineage: number;
 }
 
-export interface LeadershipProofOptions {
+export interface LeadershipVerifierOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
-  readonly store: Pick<Store, "leadership" | "catchUp" | "lineage">;
+  readonly store: Pick<MasterStore, "leadership" | "catchUp" | "lineage">;
   readonly detector: Pick<FailureDetector, "gapsUntil">;
 }
 
@@ -26,10 +26,10 @@ const PROOF_INTERVAL_MS = 200;
 /**
  * Tracks whether this master may act as the leader, and confirms the leadership again after the process has stalled.
  */
-export class LeadershipProof {
-  readonly #options: LeadershipProofOptions;
+export class LeadershipVerifier {
+  readonly #options: LeadershipVerifierOptions;
   #timer: TimerHandle | undefined;
-  #taken: Fence | undefined;
+  #taken: LeaderFencingToken | undefined;
   /**
    * How many stalls ("gaps") the failure detector had counted at the last confirmation of the leadership. If the
    * detector's count has changed since then, the leadership must be confirmed again before this master acts.
@@ -37,12 +37,12 @@ export class LeadershipProof {
   #provenGaps = -1;
   #proving = false;
 
-  constructor(options: LeadershipProofOptions) {
+  constructor(options: LeadershipVerifierOptions) {
     this.#options = options;
   }
 
   /** Term and lineage of the last leadership that this master took over, even if that leadership has ended. */
-  get taken(): Fence | undefined {
+  get taken(): LeaderFencingToken | undefined {
     return this.#taken;
   }
 
@@ -50,7 +50,7 @@ export class LeadershipProof {
    * The term and lineage under which this master may act. Undefined while it does not lead, or is not sure that it
    * does.
    */
-  get fence(): Fence | undefined {
+  get fence(): LeaderFencingToken | undefined {
     const { store, detector, env } = this.#options;
     const { leading, term } = store.leadership();
     if (!leading || this.#taken?.term !== term) return undefined;

@@ -6,7 +6,7 @@
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
 import { signedBus } from "../../shared/bus/signed-bus.js";
-import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
+import { allProbeSubjectsPattern, registrySubject } from "../../shared/bus/subjects.js";
 import type { Env, Logger, TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -22,37 +22,37 @@ import {
   type BackupResult,
   DivergedReplicaBackups,
 } from "../backup/index.js";
-import type { Command, HostRecord } from "../db/index.js";
+import type { HostRecord, MasterCommand } from "../db/index.js";
 import {
   CLOCK_JUMP_WAIT_MS,
   type ClockJumpEvent,
   CurrentReports,
   DeploymentClock,
-  type DetectTiming,
+  type DetectorTiming,
+  detectorTimingProblems,
   FailureDetector,
   ReportStore,
-  timingProblems,
 } from "../detect/index.js";
-import type { KnownMasters, MasterAddressMove, MasterMember } from "../members/index.js";
+import type { MasterAddressMove, MasterMember, ReportedMasterMembership } from "../members/index.js";
 import {
+  DeadMasterReplacer,
   EmptyMasterReplacer,
   HostVersionLogger,
-  MasterCertificates,
+  listMasterStatuses,
+  MasterCertificateMonitor,
+  type MasterMemberStatus,
   MasterPeers,
-  type MasterState,
-  mastersOf,
+  MasterStore,
   raiseFeatureLevel,
-  SpareMasters,
-  Store,
 } from "../members/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import { ApiLeaderTransfers, createApiTransferSender, type LeaderTransferSender } from "./api-transfers.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { CutOffLeaderHandover } from "./cut-off-master.js";
-import { Ingest } from "./ingest.js";
-import { LeaderLoop, type LoopStep } from "./leader-loop.js";
+import { MasterBusReceiver } from "./ingest.js";
+import { LeaderLoop, type LeaderLoopStep } from "./leader-loop.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
-import { Dispatcher } from "./request-dispatch.js";
+import { HostRequestDispatcher } from "./request-dispatch.js";
 import { grpcScrubHostCalls, Scrubber, type ScrubHostCalls } from "./scrub.js";
 import { MasterSelfMonitor } from "./self-watch.js";
 import { createApiHostProbe, type SilentHostProbeFunction, SilentHostProber } from "./silent-hosts.js";
@@ -75,7 +75,7 @@ export interface MasterOptions {
    * Asks the running masters for the state of shard 0, and resolves to undefined if none answers. `present` has the ids
    * of the replicas with data in this master's directory. Default: no master is asked.
    */
-  readonly known?: (present: readonly number[]) => Promise<KnownMasters | undefined>;
+  readonly known?: (present: readonly number[]) => Promise<ReportedMasterMembership | undefined>;
   /** Raft addresses of masters that take the place of dead ones. Default: none. */
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
@@ -95,7 +95,7 @@ export interface MasterOptions {
    * has to review the move.
    */
   readonly move?: MasterAddressMove | undefined;
-  readonly timing: DetectTiming;
+  readonly timing: DetectorTiming;
   /** The setting `removeDownAfter`. Default: 0, which removes no host. */
   readonly removeDownMs?: number | undefined;
   readonly rttMs?: number;
@@ -124,7 +124,7 @@ export interface MasterOptions {
   /** For tests: replaces the gRPC calls that move leaders off silent hosts. */
   readonly transferLeaders?: LeaderTransferSender;
   /** For tests: called at the end of each step of the leader loop. */
-  readonly onStep?: (step: LoopStep) => void;
+  readonly onStep?: (step: LeaderLoopStep) => void;
 }
 
 const REGISTRY_INTERVAL_MS = 2_000;
@@ -135,7 +135,7 @@ const FAULT_INTERVAL_MS = 500;
 /** One running master: its replica of shard 0, its failure detector and its leader loop. */
 export class Master {
   readonly options: MasterOptions;
-  readonly store: Store;
+  readonly store: MasterStore;
   /**
    * Runs long computations in short time slices, so that they do not block the event loop. The slicer is shared with
    * the replica of shard 0, whose election timeout bounds the length of a slice.
@@ -147,16 +147,16 @@ export class Master {
   readonly scrubber: Scrubber;
   readonly backups: BackupOperations;
   readonly peers: MasterPeers;
-  readonly certificates: MasterCertificates;
+  readonly certificates: MasterCertificateMonitor;
   readonly silentHosts: SilentHostProber;
-  readonly spares: SpareMasters;
+  readonly spares: DeadMasterReplacer;
   readonly emptyMasters: EmptyMasterReplacer;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
   readonly #kept: DivergedReplicaBackups;
   readonly #watch: MasterSelfMonitor;
   readonly #apiTransfers: ApiLeaderTransfers;
-  readonly #ingest: Ingest;
+  readonly #ingest: MasterBusReceiver;
   readonly #versionLog: HostVersionLogger;
   readonly #startedMs: number;
   #probes: BusSubscription | undefined;
@@ -171,11 +171,11 @@ export class Master {
    * NodeHost.open.
    */
   static async open(options: MasterOptions): Promise<Master> {
-    const [problem] = timingProblems(options.timing);
+    const [problem] = detectorTimingProblems(options.timing);
     if (problem !== undefined) throw new OpError("DL_ERR_INVALID_CONFIG", problem);
     const { env, deploymentId, raftAddress, members, known, dataDir, rttMs, listenAddress, logger, onFatal } = options;
     const late: { loop: LeaderLoop | undefined } = { loop: undefined };
-    const store = await Store.open({
+    const store = await MasterStore.open({
       raftAddress,
       dataDir,
       deploymentId,
@@ -198,7 +198,7 @@ export class Master {
     return master;
   }
 
-  private constructor(options: MasterOptions, store: Store) {
+  private constructor(options: MasterOptions, store: MasterStore) {
     const { env, deploymentId, timing, mutualTls, isAlone, controlSignatures: signatures } = options;
     const { replicaId } = store;
     this.unverified = new UnverifiedSenders({ env, deploymentId, reportIntervalMs: timing.reportIntervalMs });
@@ -211,7 +211,7 @@ export class Master {
     this.#versionLog = new HostVersionLogger(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.reports = new ReportStore(timing.reportIntervalMs, (shardId) => store.shard(shardId));
-    const dispatcher = new Dispatcher(bus, env, deploymentId);
+    const dispatcher = new HostRequestDispatcher(bus, env, deploymentId);
     const { detector, reports, slicer } = this;
     const config = { ...derivePlanConfig(timing), removeDownMs: options.removeDownMs ?? 0, ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
@@ -219,7 +219,7 @@ export class Master {
     const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new BootstrapGuard({ env, bus, reports, deploymentId, listenMs, move: options.move });
     const parts = { env, slicer, store, detector, reports, dispatcher, bootstrapGuard };
-    this.spares = new SpareMasters({
+    this.spares = new DeadMasterReplacer({
       env,
       store,
       spares: options.spares ?? [],
@@ -237,7 +237,7 @@ export class Master {
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
     const access = { tls: options.mutualTls };
     this.peers = new MasterPeers(() => this.members().filter((member) => member.replicaId !== replicaId), access);
-    this.certificates = new MasterCertificates(env, mutualTls, this.peers);
+    this.certificates = new MasterCertificateMonitor(env, mutualTls, this.peers);
     this.clock = deploymentClockOf(store, options);
     const view = () => this.loop.view();
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, clock: this.clock, view });
@@ -248,11 +248,11 @@ export class Master {
     const { dataDir, raftAddress } = options;
     const files = createRealFiles();
     this.#kept = new DivergedReplicaBackups({ env, store, access, view, dataDir, raftAddress, files });
-    const commit = (command: Command): Promise<number> =>
+    const commit = (command: MasterCommand): Promise<number> =>
       command.kind === "quarantine" ? this.#kept.quarantine(command) : store.commit(command);
     this.scrubber = new Scrubber({ env, view, commit, source: options.states ?? grpcScrubHostCalls(access) });
     this.#watch = selfMonitorOf(this.options, detector, replicaId, poke);
-    this.#ingest = new Ingest({
+    this.#ingest = new MasterBusReceiver({
       ...parts,
       clock: this.clock,
       downAfterMs: timing.downMs,
@@ -281,8 +281,8 @@ export class Master {
   }
 
   /** Returns all masters, as this master sees them. */
-  members(): MasterState[] {
-    return mastersOf(this.store, this.options.members);
+  members(): MasterMemberStatus[] {
+    return listMasterStatuses(this.store, this.options.members);
   }
 
   /**
@@ -336,7 +336,10 @@ export class Master {
   #start(): void {
     const { bus, deploymentId, mutualTls } = this.options;
     if (mutualTls !== undefined) {
-      this.#probes = bus.subscribe(probesPattern(deploymentId), (message) => void this.unverified.onProbe(message));
+      this.#probes = bus.subscribe(
+        allProbeSubjectsPattern(deploymentId),
+        (message) => void this.unverified.onProbe(message),
+      );
     }
     this.#watch.start();
     this.#ingest.start();
@@ -396,7 +399,7 @@ export class Master {
   }
 }
 
-function deploymentClockOf(store: Store, { env, isAlone }: MasterOptions): DeploymentClock {
+function deploymentClockOf(store: MasterStore, { env, isAlone }: MasterOptions): DeploymentClock {
   const members = (): HostRecord[] => {
     const { hosts, placedCounts } = store.view();
     return [...hosts.values()].filter(({ hostId, removed }) => !removed && placedCounts.has(hostId));
@@ -417,7 +420,7 @@ function selfMonitorOf(
 }
 
 /** Tells the operator, in the log and as an event, what the masters do about a jump ("step") of the hosts' clocks. */
-function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockJumpEvent): void {
+function reportClockStep(store: Pick<MasterStore, "commit">, env: Env, { kind, stepMs }: ClockJumpEvent): void {
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
   const minutes = CLOCK_JUMP_WAIT_MS / 60_000;
   const text = {

@@ -5,15 +5,15 @@ import { RegistryTable } from "../../shared/registry/index.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
-import { applyCommand, type Command, type MasterState } from "../db/index.js";
+import { applyMasterCommand, type MasterCommand, type MasterState } from "../db/index.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 
 function sourceOf(state: MasterState): RegistrySource {
   return { db: state.view(), current: { leaderOf: () => undefined } };
 }
 
-function apply(state: MasterState, command: Command): void {
-  assert.equal(applyCommand(state, command).code, "ok");
+function apply(state: MasterState, command: MasterCommand): void {
+  assert.equal(applyMasterCommand(state, command).code, "ok");
 }
 
 test("changes: every host once, then only changes; a shard when it is created and when its operation ends", () => {
@@ -75,7 +75,7 @@ test("a keyspace is published as in creation immediately, and until its last sha
   const registry = new Registry();
   const creatingOf = (view?: RegistryView) => view && decodeRegistryView(encodeRegistryView(view)).creatingKeyspaces;
   registry.news(sourceOf(state));
-  const { spec, places } = create() as Extract<Command, { kind: "createShard" }>;
+  const { spec, places } = create() as Extract<MasterCommand, { kind: "createShard" }>;
   apply(state, { kind: "createKeyspace", spec: { ...spec, name: "main" }, shardIds: [0], atMs: 2 });
   for (const view of [
     registry.news(sourceOf(state)),

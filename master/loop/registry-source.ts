@@ -8,14 +8,14 @@ import type { RegistryShard, RegistryView } from "../../shared/types/control.js"
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
 import {
-  boundsOfSplit,
   defaultKeyspaceOf,
   findRetiringSplit,
   type HostRecord,
   isRestoring,
   type KeyspaceRecord,
+  listOpenSplits,
   type MasterView,
-  openSplits,
+  parentSlotBoundsOf,
   type ShardRecord,
   slotsByShard,
 } from "../db/index.js";
@@ -116,7 +116,7 @@ export class Registry {
    * before all other changes, because client calls wait until they learn the new shards.
    */
   #ofNewSplits(db: MasterView): ShardId[] {
-    const published = openSplits(db).filter(({ stage }) => stage === "published");
+    const published = listOpenSplits(db).filter(({ stage }) => stage === "published");
     const added = published.filter(({ splitId }) => !this.#splitIds.includes(splitId));
     this.#splitIds = published.map(({ splitId }) => splitId);
     return added.flatMap(({ shardId, children }) => [shardId, ...children.map((child) => child.shardId)]);
@@ -232,7 +232,7 @@ function shardsOf({ db, current }: RegistrySource, shardIds: Iterable<ShardId>):
       leaderTerm: claim?.info.term ?? 0,
       replicas: replicasOf(shard),
       ...(own === undefined ? {} : isCopy ? { copySlots: own } : { slots: own }),
-      ...(split?.keyspace && { retiredSlots: { keyspace: split.keyspace, ...boundsOfSplit(split) } }),
+      ...(split?.keyspace && { retiredSlots: { keyspace: split.keyspace, ...parentSlotBoundsOf(split) } }),
     });
   }
   return shards;

@@ -12,7 +12,7 @@ import type { PlanView } from "../plan/index.js";
 const FEW_SHARDS = 10_000;
 
 /** How many hosts this master has heard from, by the kind of their reports. */
-export interface ReportCounts {
+export interface ReportingHostCounts {
   /** The number of hosts that have sent a full report. */
   readonly reported: number;
   /** The number of hosts that have sent only deltas (partial reports). */
@@ -45,7 +45,11 @@ export class InitialReportPhase {
    * Returns true if planning should still wait for reports. Called once in each cycle. `hasPlanned` is true if this
    * master has already made a plan in its current term.
    */
-  update({ db, detector, config }: PlanView, { reported, deltaOnlyHosts }: ReportCounts, hasPlanned: boolean): boolean {
+  update(
+    { db, detector, config }: PlanView,
+    { reported, deltaOnlyHosts }: ReportingHostCounts,
+    hasPlanned: boolean,
+  ): boolean {
     if (reported !== this.#reported) this.#grewMs = detector.effectiveMs;
     this.#reported = reported;
     const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");

@@ -15,7 +15,7 @@ import type { PlannedAction } from "../plan/index.js";
 const REFUSALS_MAX = 10_000;
 
 /** Holds the requests to hosts that the latest plan contains, and publishes each new request on the bus. */
-export class Dispatcher {
+export class HostRequestDispatcher {
   readonly #bus: Bus;
   readonly #env: Env;
   readonly #deploymentId: number;

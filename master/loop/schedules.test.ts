@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { type Env, silentLogger } from "../../shared/env/env.js";
-import { applyCommand, type Command, MasterState } from "../db/index.js";
+import { applyMasterCommand, type MasterCommand, MasterState } from "../db/index.js";
 import type { Master } from "./master.js";
-import { Schedules } from "./schedules.js";
+import { ScheduledJobRunner } from "./schedules.js";
 
 process.env["TZ"] = "UTC";
 const BACKUP = { expression: "0 3 * * *", directory: "/backups", keep: 1, mastersOnly: false };
@@ -39,9 +39,9 @@ class World {
         masterLineage: this.lineage,
       }),
     };
-    const commit = async (command: Command): Promise<void> => {
+    const commit = async (command: MasterCommand): Promise<void> => {
       assert.ok(this.hasQuorum && this.state.featureLevel >= 4, "shard 0 takes no command");
-      applyCommand(this.state, command);
+      applyMasterCommand(this.state, command);
     };
     const master = {
       loop,
@@ -70,7 +70,7 @@ class World {
     };
     const logger = { ...silentLogger, warn: () => note("warning") };
     const env = { wallClockMs: () => this.nowMs, timers: { every }, logger } as unknown as Env;
-    new Schedules(env, master, { backup: balance ? undefined : BACKUP, balance, scrub: undefined });
+    new ScheduledJobRunner(env, master, { backup: balance ? undefined : BACKUP, balance, scrub: undefined });
     return { loop, kill, dueAtMs: () => master.backups.schedule?.dueAtMs };
   }
 

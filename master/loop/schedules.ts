@@ -5,13 +5,13 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { BackupSchedule, type ScheduledBackup } from "./backup-schedule.js";
+import { BackupSchedule, type ScheduledBackupOptions } from "./backup-schedule.js";
 import { checkCronExpression, nextCronTime } from "./cron.js";
 import type { Master } from "./master.js";
 
-export interface ScheduleOptions {
+export interface ScheduledJobRunnerOptions {
   /** If undefined, no backups are scheduled. */
-  readonly backup: ScheduledBackup | undefined;
+  readonly backup: ScheduledBackupOptions | undefined;
   /** If undefined, balancing is always allowed. */
   readonly balance: { readonly expression: string; readonly lengthMs: number } | undefined;
   /** The schedule of scrubs (comparisons of the replicas' states). If undefined, scrubs run only on request. */
@@ -35,11 +35,11 @@ export function checkSchedules(settings: Readonly<Record<string, unknown>>): voi
 }
 
 /** Runs a master's scheduled tasks: backups, scrubs, and the opening of the time windows for balancing. */
-export class Schedules {
+export class ScheduledJobRunner {
   readonly #backups: BackupSchedule | undefined;
   readonly #timer: TimerHandle | undefined;
 
-  constructor(env: Env, master: Master, { backup, balance, scrub }: ScheduleOptions) {
+  constructor(env: Env, master: Master, { backup, balance, scrub }: ScheduledJobRunnerOptions) {
     checkSchedules({ backupSchedule: backup?.expression, balanceWindow: balance?.expression, scrubSchedule: scrub });
     const polls: (() => void)[] = [];
     if (backup !== undefined) {

@@ -5,13 +5,13 @@ import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { World } from "../../test/sim/planner/planner-world.js";
-import type { Command } from "../db/index.js";
+import type { MasterCommand } from "../db/index.js";
 import { Scrubber, type ScrubHostCalls } from "./scrub.js";
 
 interface Rig {
   readonly world: World;
   readonly scrubber: Scrubber;
-  readonly commands: Command[];
+  readonly commands: MasterCommand[];
   leads: boolean;
   /** Number of marks by shard. */
   readonly marks: Map<number, number>;
@@ -70,7 +70,7 @@ function rig(shards: number, stateOf: StateOf, dataOf = (_replicaId: number): st
       return { replicaId, kind: dataOf(replicaId), problem: "the reason" };
     },
   };
-  const commands: Command[] = [];
+  const commands: MasterCommand[] = [];
   const scrubber = new Scrubber({
     env: quickEnv(),
     view: () => (made.leads ? world.view() : undefined),

@@ -20,7 +20,7 @@ import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { pluralize } from "../../shared/text/count.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { type Command, findRetiringSplit, type MasterView, type ShardRecord } from "../db/index.js";
+import { findRetiringSplit, type MasterCommand, type MasterView, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { compareStateHashes, type PlanView, type ReplicaStateHash, type StateHashVerdict } from "../plan/index.js";
 
@@ -35,8 +35,8 @@ export interface ScrubHostCalls {
     index: Index,
   ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string; readonly error?: string }>;
   /**
-   * Asks a replica to verify its stored data against the checksums. `kind` is the kind of the host's `DataVerdict`, or
-   * empty if the host's version does not support the verification.
+   * Asks a replica to verify its stored data against the checksums. `kind` is the kind of the host's `DataCheckResult`,
+   * or empty if the host's version does not support the verification.
    */
   readDataAt(
     apiAddress: string,
@@ -49,7 +49,7 @@ export interface ScrubOptions {
   readonly env: Env;
   /** Undefined while this master does not lead. */
   readonly view: () => PlanView | undefined;
-  readonly commit: (command: Command) => Promise<unknown>;
+  readonly commit: (command: MasterCommand) => Promise<unknown>;
   readonly source: ScrubHostCalls;
 }
 

@@ -12,7 +12,7 @@ import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { deriveTiming } from "../detect/index.js";
+import { deriveDetectorTiming } from "../detect/index.js";
 import { Master } from "./master.js";
 
 const DEPLOYMENT = 1;
@@ -33,7 +33,7 @@ async function heard(t: TestContext, controlSignatures: ControlSignatures) {
   const members = [{ replicaId: 1, raftAddress, apiAddress: `127.0.0.1:${port + 1}` }];
   const place = { deploymentId: DEPLOYMENT, raftAddress, members, dataDir: join(await tempDir(), "m1") };
   const security = { mutualTls: own, controlSignatures };
-  const master = await Master.open({ env, bus, timing: deriveTiming(2_000), ...place, ...security });
+  const master = await Master.open({ env, bus, timing: deriveDetectorTiming(2_000), ...place, ...security });
   t.after(() => master.close());
   await signing.ready({ timeoutMs: 10_000 });
   anybody.publish(reportSubject(DEPLOYMENT), report("h1"));

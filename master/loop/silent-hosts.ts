@@ -10,13 +10,13 @@
  *   and `trackStranded` in member-facts.ts).
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
-import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";
+import { ASK_MS, fetchHostIdentity, RELAY_MS } from "../../shared/client/port.js";
 import type { Env } from "../../shared/env/env.js";
-import { detailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
-import type { HostAnswer } from "../../shared/types/host-answer.js";
+import { errorDetailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { HostProbeAnswer } from "../../shared/types/host-answer.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
-import type { ApiProbe, FailureDetector } from "../detect/index.js";
+import type { ApiProbeResult, FailureDetector } from "../detect/index.js";
 import type { PlanView } from "../plan/index.js";
 
 /**
@@ -27,7 +27,7 @@ export type SilentHostProbeFunction = (
   host: HostRecord,
   via: HostRecord | undefined,
   signal: AbortSignal,
-) => Promise<HostAnswer>;
+) => Promise<HostProbeAnswer>;
 
 export interface SilentHostProberOptions {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
@@ -144,8 +144,8 @@ export class SilentHostProber {
   }
 
   /** Probes a host directly and through other hosts, and resolves to the first answer. Never rejects. */
-  async #ask({ host, view }: Question, signal: AbortSignal): Promise<ApiProbe> {
-    const through = async (via: HostRecord | undefined): Promise<ApiProbe> => {
+  async #ask({ host, view }: Question, signal: AbortSignal): Promise<ApiProbeResult> {
+    const through = async (via: HostRecord | undefined): Promise<ApiProbeResult> => {
       const { hostId, deploymentId, dataSetId, replicas } = await this.#options.ask(host, via, signal);
       if (hostId !== host.hostId || deploymentId !== view.db.deploymentId) {
         throw new OpError("DL_ERR_UNREACHABLE", `another host has its address ${host.apiAddress}`);
@@ -157,11 +157,11 @@ export class SilentHostProber {
       return await Promise.any([undefined, ...relaysFor(view, host, this.#rounds)].map(through));
     } catch (error) {
       const direct: unknown = error instanceof AggregateError ? error.errors[0] : error;
-      return { kind: "unanswered", why: (isOpError(direct) && detailOf(direct)) || errorText(direct) };
+      return { kind: "unanswered", why: (isOpError(direct) && errorDetailOf(direct)) || errorText(direct) };
     }
   }
 
-  #note(hostId: HostId, apiProbe: ApiProbe): void {
+  #note(hostId: HostId, apiProbe: ApiProbeResult): void {
     const { env, detector, onChange } = this.#options;
     const hasAnswered = apiProbe.kind === "answered";
     const before = this.#last.get(hostId)?.hasAnswered;
@@ -203,7 +203,7 @@ export function createApiHostProbe(options: ClientAccess): SilentHostProbeFuncti
   return async ({ hostId, apiAddress }, via, signal) => {
     access ??= new Access(options);
     const question = via === undefined ? { apiAddress } : { apiAddress: via.apiAddress, about: hostId };
-    return await askHost(access, { ...question, signal });
+    return await fetchHostIdentity(access, { ...question, signal });
   };
 }
 

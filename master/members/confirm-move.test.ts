@@ -3,17 +3,21 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { fresh } from "../../test/kit/db/db-fixtures.js";
-import { applyCommand, type Command } from "../db/index.js";
-import { confirmMove, type MasterAddressMove } from "./confirm-move.js";
+import { applyMasterCommand, type MasterCommand } from "../db/index.js";
+import { confirmMasterAddressMove, type MasterAddressMove } from "./confirm-move.js";
 
 async function confirmedAfter(confirmed: number, move: MasterAddressMove): Promise<number> {
   const state = fresh();
-  const commit = async (command: Command): Promise<number> => applyCommand(state, command).id;
+  const commit = async (command: MasterCommand): Promise<number> => applyMasterCommand(state, command).id;
   // The replica learns of the earlier confirmation only when it catches up.
   const catchUp = async (): Promise<void> => {
     await commit({ kind: "confirmLineage", lineage: confirmed, reason: "", atMs: 1 });
   };
-  await confirmMove({ view: () => state.view(), catchUp, commit, raftAddress: "a:7400" }, createRealEnv(), move);
+  await confirmMasterAddressMove(
+    { view: () => state.view(), catchUp, commit, raftAddress: "a:7400" },
+    createRealEnv(),
+    move,
+  );
   return state.confirmedLineage;
 }
 

@@ -8,7 +8,7 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
-import type { Store } from "./store.js";
+import type { MasterStore } from "./store.js";
 
 const AGAIN_MS = 50;
 
@@ -19,8 +19,8 @@ export interface MasterAddressMove {
 }
 
 /** Resolves when the move is confirmed, or is left to an operator. Waits for a quorum as long as it takes. */
-export async function confirmMove(
-  store: Pick<Store, "view" | "catchUp" | "commit" | "raftAddress">,
+export async function confirmMasterAddressMove(
+  store: Pick<MasterStore, "view" | "catchUp" | "commit" | "raftAddress">,
   env: Pick<Env, "timers" | "wallClockMs">,
   { lineageBefore, lineage }: MasterAddressMove,
 ): Promise<void> {

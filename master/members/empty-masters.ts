@@ -5,8 +5,8 @@
  *
  * Invariants:
  * - The old member is removed only if it has been silent for `deadMs`, and the other voters have a live quorum
- *   (`planRemove`). Its vote is lost anyway, so the removal does not reduce the number of failures that the masters
- *   survive.
+ *   (`planRemoveMaster`). Its vote is lost anyway, so the removal does not reduce the number of failures that the
+ *   masters survive.
  * - Nothing changes while the scheduler is paused or a recovery is unconfirmed.
  * - An address that an operator has removed is not added again, because only a recorded replacement adds an address.
  */
@@ -14,7 +14,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { type MasterReplacement, supports } from "../db/index.js";
+import { isFeatureEnabled, type MasterReplacement } from "../db/index.js";
 import {
   addMaster,
   isJoining,
@@ -23,7 +23,7 @@ import {
   silentMs,
   whyMasterReplacementIsBlocked,
 } from "./master-members.js";
-import type { Store } from "./store.js";
+import type { MasterStore } from "./store.js";
 
 /**
  * A master without data counts as waiting for its replacement for this long after its last request. It sends a request
@@ -33,7 +33,7 @@ const WAITING_MS = 10_000;
 
 export interface EmptyMasterReplacerOptions {
   readonly env: Env;
-  readonly store: Store;
+  readonly store: MasterStore;
   /** A master counts as dead after it has been silent for this long. */
   readonly deadMs: number;
 }
@@ -157,7 +157,7 @@ export class EmptyMasterReplacer {
 
   #whyNot(): string {
     const { store } = this.#options;
-    if (supports(store.view(), "setMasterReplacement")) return whyMasterReplacementIsBlocked(store);
+    if (isFeatureEnabled(store.view(), "setMasterReplacement")) return whyMasterReplacementIsBlocked(store);
     return "that needs version 0.4 on all masters and hosts; run drumline master replace";
   }
 

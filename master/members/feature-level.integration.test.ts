@@ -7,11 +7,11 @@ import { test } from "node:test";
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { isOpError } from "../../shared/errors.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { VERSION } from "../../shared/version.js";
 import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { MasterState } from "../db/index.js";
-import { deriveTiming } from "../detect/index.js";
+import { deriveDetectorTiming } from "../detect/index.js";
 import { Master } from "../loop/master.js";
 import { commonFeatureLevel, raiseFeatureLevel } from "./feature-level.js";
 
@@ -24,7 +24,7 @@ const as01: Disguise = ({ build: _build, ...hello }) => hello;
 const as04: Disguise = (hello) => ({ ...hello, build: { version: "0.4.0", featureLevel: 4, requiredLevel: 0 } });
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.99.0", featureLevel: 99, requiredLevel: 99 } });
 
-const TODAY = `${VERSION}/${FEATURE_LEVEL}`;
+const TODAY = `${VERSION}/${FEATURE_LEVEL_MAX}`;
 const VIEW = new MasterState().view();
 
 /** Longer than an election, the warm-up, and the time after which a master counts as silent. */
@@ -53,7 +53,7 @@ class Masters {
       raftAddress: machine.address,
       members,
       dataDir,
-      timing: deriveTiming(5_000),
+      timing: deriveDetectorTiming(5_000),
       rttMs,
       onFatal: (error) => this.faults.push(error),
       host: {
@@ -90,7 +90,7 @@ class Masters {
       await this.cluster.world.run(QUIET_MS);
     }
     const master = this.get(this.get(0).store.leadership().leaderId - 1);
-    await this.cluster.world.until(raiseFeatureLevel(master.store, master.members(), FEATURE_LEVEL, 0));
+    await this.cluster.world.until(raiseFeatureLevel(master.store, master.members(), FEATURE_LEVEL_MAX, 0));
     await this.cluster.world.run(QUIET_MS);
   }
 
@@ -131,7 +131,7 @@ test("the level rises when the last master runs the new version; then older ones
   await masters.open(2, asToday);
   await world.run(QUIET_MS);
   await masters.raise();
-  assert.deepEqual(masters.levels(), Array(3).fill(FEATURE_LEVEL));
+  assert.deepEqual(masters.levels(), Array(3).fill(FEATURE_LEVEL_MAX));
   assert.deepEqual(masters.versions(), [TODAY, TODAY, TODAY]);
 
   masters.crash(2);
@@ -143,7 +143,7 @@ test("the level rises when the last master runs the new version; then older ones
   assert.ok(old.view().revision <= revision);
   const found = [TODAY, TODAY, "0.4.0/4"];
   assert.deepEqual(masters.versions(), found, "people see why");
-  assert.deepEqual(masters.levels().slice(0, 2), [FEATURE_LEVEL, FEATURE_LEVEL]);
+  assert.deepEqual(masters.levels().slice(0, 2), [FEATURE_LEVEL_MAX, FEATURE_LEVEL_MAX]);
   masters.crash(2);
   await masters.open(2, asToday);
   await world.when("it is back with the newer version", () => masters.get(2).store.view().revision >= revision);
@@ -158,7 +158,7 @@ test("an older master that is connected when the level rises receives nothing th
   await world.run(QUIET_MS);
   if (store.leadership().leaderId === 3) await world.until(masters.get(2).store.stepDown());
   await world.when("the deployment begins", () => masters.get(2).store.view().deploymentId === 7);
-  await world.until(store.propose({ kind: "setFeatureLevel", level: FEATURE_LEVEL }));
+  await world.until(store.propose({ kind: "setFeatureLevel", level: FEATURE_LEVEL_MAX }));
   for (let i = 0; i < 5; i++) await world.until(store.commit({ ...NEWS, text: String(i) }));
   await world.run(QUIET_MS);
   const texts = (number: number) =>

@@ -6,12 +6,12 @@
  * so masters of older versions cannot take part afterwards (master-builds.ts).
  */
 import type { Logger } from "../../shared/env/env.js";
-import { FIRST_LEVEL_REQUIRING_HOSTS, versionOfLevel } from "../../shared/types/features.js";
+import { FIRST_LEVEL_NEEDING_ALL_HOSTS, versionOfLevel } from "../../shared/types/features.js";
 import { featureLevelNoteLines, type PlanView } from "../plan/index.js";
-import type { MasterState } from "./master-members.js";
-import type { Store } from "./store.js";
+import type { MasterMemberStatus } from "./master-members.js";
+import type { MasterStore } from "./store.js";
 
-type Member = Pick<MasterState, "reachable" | "featureLevel">;
+type Member = Pick<MasterMemberStatus, "reachable" | "featureLevel">;
 
 /** The highest level that all members support; 0 if one of them is unknown. */
 export function commonFeatureLevel(members: readonly Member[]): number {
@@ -24,7 +24,7 @@ export function commonFeatureLevel(members: readonly Member[]): number {
  * in the same tick of the event loop as this call, so that they are current.
  */
 export async function raiseFeatureLevel(
-  store: Pick<Store, "view" | "raiseFeatureLevel" | "commit">,
+  store: Pick<MasterStore, "view" | "raiseFeatureLevel" | "commit">,
   members: readonly Member[],
   hostsLevel: number,
   wallClockMs: number,
@@ -32,7 +32,7 @@ export async function raiseFeatureLevel(
   const level = Math.min(commonFeatureLevel(members), hostsLevel);
   if (level <= store.view().featureLevel) return;
   await store.raiseFeatureLevel(level);
-  const who = level < FIRST_LEVEL_REQUIRING_HOSTS ? "masters" : "masters and hosts";
+  const who = level < FIRST_LEVEL_NEEDING_ALL_HOSTS ? "masters" : "masters and hosts";
   const text = `feature level ${level} is in force: ${who} need version ${versionOfLevel(level)} or later`;
   const event = { kind: "appendEvent", severity: "info", event: "masters.level" } as const;
   await store.commit({ ...event, subject: "", text, atMs: wallClockMs });

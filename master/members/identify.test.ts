@@ -2,28 +2,28 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
-import { decideMasterStart, type KnownMasters } from "./identify.js";
+import { decideMasterStart, type ReportedMasterMembership } from "./identify.js";
 
 const AT = ["a:1", "b:1", "c:1"] as const;
 const initial = AT.map((raftAddress, i) => ({ replicaId: i + 1, raftAddress, apiAddress: "" }));
-const first: KnownMasters = {
+const first: ReportedMasterMembership = {
   led: true,
   lineage: 0,
   configChangeIndex: 3,
   members: initial.map((m) => ({ ...m, role: "voter" as const })),
 };
-const replaced: KnownMasters = {
+const replaced: ReportedMasterMembership = {
   ...first,
   configChangeIndex: 9,
   members: [...first.members.slice(0, 2), { replicaId: 4, raftAddress: "c:1", role: "nonVoting" }],
 };
-const NEWER: KnownMasters = { ...first, configChangeIndex: 9 };
+const NEWER: ReportedMasterMembership = { ...first, configChangeIndex: 9 };
 
 const place = (raftAddress: string) => ({ raftAddress, dataDir: "data", initial });
 const refused = (code: string, work: () => unknown) => assert.throws(work, (e) => isOpError(e) && e.code === code);
 
 test("an empty directory", () => {
-  const started = (address: string, known?: KnownMasters) => decideMasterStart(place(address), [], known);
+  const started = (address: string, known?: ReportedMasterMembership) => decideMasterStart(place(address), [], known);
   assert.deepEqual(started("b:1"), { replicaId: 2, how: "initial", removed: [] }, "nobody runs");
   assert.deepEqual(started("b:1", { ...first, led: false }), { replicaId: 2, how: "initial", removed: [] });
   assert.deepEqual(started("b:1", first), { replicaId: 2, how: "initial", removed: [] }, "peers know whether it ran");
@@ -36,7 +36,7 @@ test("an empty directory", () => {
 });
 
 test("a directory with data", () => {
-  const started = (address: string, present: number[], known?: KnownMasters) =>
+  const started = (address: string, present: number[], known?: ReportedMasterMembership) =>
     decideMasterStart(place(address), present, known);
   assert.deepEqual(started("b:1", [2]), { replicaId: 2, how: "restart", removed: [] });
   assert.deepEqual(started("b:1", [2], NEWER), { replicaId: 2, how: "restart", removed: [] });

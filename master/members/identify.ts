@@ -18,7 +18,7 @@ export interface MasterMember {
 }
 
 /** Shard 0 as reported by a running master. */
-export interface KnownMasters {
+export interface ReportedMasterMembership {
   /**
    * True if shard 0 has a leader. Without a leader only the assignment of ids to addresses is reliable, because that
    * assignment never changes.
@@ -30,7 +30,7 @@ export interface KnownMasters {
 }
 
 /** Which replica of shard 0 a master process starts, and how. */
-export interface MasterStart {
+export interface MasterStartDecision {
   readonly replicaId: ReplicaId;
   /**
    * `initial` starts the replica with the configured members. `join` starts a replica that was added to a running shard
@@ -61,13 +61,13 @@ export interface MasterStartConfig {
 export function decideMasterStart(
   place: MasterStartConfig,
   present: readonly ReplicaId[],
-  known: KnownMasters | undefined,
-): MasterStart {
+  known: ReportedMasterMembership | undefined,
+): MasterStartDecision {
   const { raftAddress, dataDir } = place;
   const [own] = present;
   const here = known?.members.find((m) => m.raftAddress === raftAddress);
   if (own === undefined) return known === undefined ? firstStart(place) : newcomer(place, known);
-  const restart: MasterStart = { replicaId: own, how: "restart", removed: [] };
+  const restart: MasterStartDecision = { replicaId: own, how: "restart", removed: [] };
   const elsewhere = known?.members.find((m) => m.replicaId === own && m.raftAddress !== raftAddress);
   if (elsewhere !== undefined) {
     const self = here === undefined ? raftAddress : `master ${here.replicaId}`;
@@ -81,7 +81,7 @@ export function decideMasterStart(
   return replaced ? { replicaId: here.replicaId, how: "join", removed: present } : restart;
 }
 
-function firstStart({ raftAddress, initial }: MasterStartConfig): MasterStart {
+function firstStart({ raftAddress, initial }: MasterStartConfig): MasterStartDecision {
   const self = initial.find((m) => m.raftAddress === raftAddress);
   if (self !== undefined) return { replicaId: self.replicaId, how: "initial", removed: [] };
   const list = initial.map((m) => m.raftAddress).join(", ");
@@ -89,7 +89,7 @@ function firstStart({ raftAddress, initial }: MasterStartConfig): MasterStart {
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
-function newcomer(place: MasterStartConfig, known: KnownMasters): MasterStart {
+function newcomer(place: MasterStartConfig, known: ReportedMasterMembership): MasterStartDecision {
   const { raftAddress, initial, dataDir } = place;
   if (!known.led) {
     if (isFirstMembership(known, initial)) return firstStart(place);
@@ -114,7 +114,10 @@ function newcomer(place: MasterStartConfig, known: KnownMasters): MasterStart {
  * True if the membership is still the one that was created from `initial`. In that case this master may start as an
  * initial member on an empty directory. That is safe because the other masters would know if it had run before.
  */
-function isFirstMembership({ lineage, configChangeIndex, members }: KnownMasters, initial: readonly MasterMember[]) {
+function isFirstMembership(
+  { lineage, configChangeIndex, members }: ReportedMasterMembership,
+  initial: readonly MasterMember[],
+) {
   if (lineage !== 0 || configChangeIndex > initial.length || members.length !== initial.length) return false;
   return initial.every((m) => {
     return members.some((k) => k.replicaId === m.replicaId && k.raftAddress === m.raftAddress && k.role === "voter");

@@ -5,10 +5,10 @@
  */
 import type { PeerBuild, PeerRules } from "../../nodehost/index.js";
 import { OpError } from "../../shared/errors.js";
-import { type Build, FEATURE_LEVEL, newerVersionNeededMessage } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../shared/types/features.js";
 
 /** Keeps the versions of the other masters, and refuses connections if either side is too old for the feature level. */
-export class MasterBuilds implements PeerRules {
+export class MasterVersionGuard implements PeerRules {
   readonly #levelInForce: () => number;
   readonly #builds = new Map<string, Build>();
   /**
@@ -42,7 +42,7 @@ export class MasterBuilds implements PeerRules {
 
   readonly onPeer = ({ raftAddress, requiredLevel, ...build }: PeerBuild): void => {
     this.#builds.set(raftAddress, build);
-    if (requiredLevel <= FEATURE_LEVEL) return;
+    if (requiredLevel <= FEATURE_LEVEL_MAX) return;
     this.#fault ??= new OpError("DL_ERR_VERSION", newerVersionNeededMessage(requiredLevel));
     throw this.#fault;
   };

@@ -19,7 +19,7 @@ const ASK_AGAIN_MS = 2_000;
  * Tracks when the certificates of all masters expire. It also collects the masters' warnings about refused files and
  * unprotected ports.
  */
-export class MasterCertificates {
+export class MasterCertificateMonitor {
   readonly #env: Env;
   readonly #peers: MasterPeers;
   readonly #own: CertificateExpiryWatch | undefined;

@@ -12,10 +12,10 @@ import type { Build } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, membersOf, type Role, roleOf } from "../../shared/types/membership.js";
 import type { MasterMember } from "./identify.js";
-import type { Store } from "./store.js";
+import type { MasterStore } from "./store.js";
 
 /** One master, as this master sees it: its role in shard 0, whether it is reachable, and its version. */
-export interface MasterState extends MasterMember {
+export interface MasterMemberStatus extends MasterMember {
   readonly role: Role;
   readonly isLeader: boolean;
   /**
@@ -55,10 +55,10 @@ function apiAddressOf(raftAddress: string, initial: readonly MasterMember[]): st
  * Returns all masters as this master sees them. Until this master's replica has applied a membership, the result lists
  * the `initial` masters.
  */
-export function mastersOf(store: Store, initial: readonly MasterMember[]): MasterState[] {
+export function listMasterStatuses(store: MasterStore, initial: readonly MasterMember[]): MasterMemberStatus[] {
   const info = store.info();
   const { membership } = info;
-  const known = (replicaId: ReplicaId, raftAddress: string): MasterState => {
+  const known = (replicaId: ReplicaId, raftAddress: string): MasterMemberStatus => {
     const apiAddress = apiAddressOf(raftAddress, initial);
     const role = (membership === undefined ? undefined : roleOf(membership, replicaId)) ?? "voter";
     const isLeader = replicaId === info.leaderId;
@@ -99,7 +99,7 @@ export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
 }
 
 /** Returns why the leader must not replace masters automatically, or "" if it may. */
-export function whyMasterReplacementIsBlocked(store: Pick<Store, "view" | "lineage">): string {
+export function whyMasterReplacementIsBlocked(store: Pick<MasterStore, "view" | "lineage">): string {
   const { deploymentId, scheduler, confirmedLineage } = store.view();
   if (deploymentId === 0) return "the deployment is not initialised";
   if (store.lineage() > confirmedLineage) return "the recovery of the masters is not confirmed";
@@ -114,7 +114,7 @@ export function silentVoters({ membership, progress, replicaId }: ClusterInfo): 
 
 /** On the leader: promotes a new master that has caught up. A failure is retried in the next cycle. */
 export async function promoteMasters(
-  store: Store,
+  store: MasterStore,
   mayVote: (info: ClusterInfo, raftAddress: string) => boolean,
 ): Promise<void> {
   const info = store.info();
@@ -136,7 +136,7 @@ export interface MasterChange {
 }
 
 /** Describes what adding a master at this address would do. Throws DL_ERR_NOT_LEADER if this master does not lead. */
-export function planAdd(store: Store, raftAddress: string): MasterChange {
+export function planAddMaster(store: MasterStore, raftAddress: string): MasterChange {
   const info = store.info();
   const membership = leadersMembership(info);
   for (const [replicaId, target] of membersOf(membership)) {
@@ -160,8 +160,8 @@ export function planAdd(store: Store, raftAddress: string): MasterChange {
  * On the leader: adds the master at this address to shard 0 as a non-voting member, unless it is a member already.
  * `promoteMasters` gives it a vote later.
  */
-export async function addMaster(store: Store, raftAddress: string): Promise<MasterChange> {
-  const change = planAdd(store, raftAddress);
+export async function addMaster(store: MasterStore, raftAddress: string): Promise<MasterChange> {
+  const change = planAddMaster(store, raftAddress);
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
   await store.host.syncRequestAddNonVoting(MASTER_SHARD, change.replicaId, raftAddress, configChangeIndex, STEP);
@@ -172,7 +172,7 @@ export async function addMaster(store: Store, raftAddress: string): Promise<Mast
  * Describes what removing the master at this address would do. Throws DL_ERR_UNSAFE if the remaining live voters would
  * be fewer than their quorum.
  */
-export function planRemove(store: Store, raftAddress: string): MasterChange {
+export function planRemoveMaster(store: MasterStore, raftAddress: string): MasterChange {
   const info = store.info();
   const membership = leadersMembership(info);
   const found = [...membersOf(membership)].find(([, target]) => target === raftAddress);
@@ -196,7 +196,7 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
 }
 
 /** On the leader: transfers the leadership to the next reachable voter in the order of ids, and returns that voter. */
-export async function transferToNextMaster(store: Store): Promise<ReplicaId | undefined> {
+export async function transferToNextMaster(store: MasterStore): Promise<ReplicaId | undefined> {
   const { progress, membership, replicaId } = store.info();
   const heard = progress.filter((p) => membership?.voters.has(p.replicaId) && p.replicaId !== replicaId && isHeard(p));
   const ids = heard.map((p) => p.replicaId).sort((a, b) => a - b);
@@ -209,8 +209,8 @@ export async function transferToNextMaster(store: Store): Promise<ReplicaId | un
  * Removes the master at this address from shard 0. If the leader itself is to be removed, it transfers its leadership
  * and rejects with DL_ERR_NOT_LEADER. The caller must then ask the new leader.
  */
-export async function removeMaster(store: Store, raftAddress: string): Promise<MasterChange> {
-  const change = planRemove(store, raftAddress);
+export async function removeMaster(store: MasterStore, raftAddress: string): Promise<MasterChange> {
+  const change = planRemoveMaster(store, raftAddress);
   if (!change.needed) return change;
   const { configChangeIndex } = leadersMembership(store.info());
   if (change.replicaId === store.replicaId) {

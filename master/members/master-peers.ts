@@ -1,10 +1,10 @@
 /** Calls from the leading master to the other masters, to query their local state: backups and certificates. */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
-import { Connection } from "../../shared/client/hosts/connection.js";
-import { createCallLimit, HostLink } from "../../shared/client/hosts/host-link.js";
+import { MonitoredHostConnection } from "../../shared/client/hosts/connection.js";
+import { createCallLimit, HostCallSender } from "../../shared/client/hosts/host-link.js";
 import { OpError } from "../../shared/errors.js";
 import type { Method } from "../../shared/wire/index.js";
-import type { MasterState } from "./master-members.js";
+import type { MasterMemberStatus } from "./master-members.js";
 
 /**
  * Timeout of a call to another master. Admin clients wait for these calls, so this timeout is shorter than the clients'
@@ -13,7 +13,7 @@ import type { MasterState } from "./master-members.js";
 const TIMEOUT_MS = 5_000;
 
 /** The result of a call to another master: its reply, or an error. */
-export type PeerAnswer<Reply> = { readonly master: MasterState } & (
+export type PeerAnswer<Reply> = { readonly master: MasterMemberStatus } & (
   | { readonly reply: Reply; readonly error?: undefined }
   | { readonly reply?: undefined; readonly error: unknown }
 );
@@ -21,13 +21,13 @@ export type PeerAnswer<Reply> = { readonly master: MasterState } & (
 /** Makes calls from this master to the other masters, to query their local state. */
 export class MasterPeers {
   /** All masters but this one. */
-  readonly others: () => readonly MasterState[];
+  readonly others: () => readonly MasterMemberStatus[];
   readonly #credentials: ClientAccess;
-  readonly #links = new Map<string, HostLink>();
+  readonly #links = new Map<string, HostCallSender>();
   #access: Access | undefined;
   #isClosed = false;
 
-  constructor(others: () => readonly MasterState[], credentials: ClientAccess) {
+  constructor(others: () => readonly MasterMemberStatus[], credentials: ClientAccess) {
     this.others = others;
     this.#credentials = credentials;
   }
@@ -45,7 +45,7 @@ export class MasterPeers {
    * rejects.
    */
   async ask<Request, Reply>(
-    master: MasterState,
+    master: MasterMemberStatus,
     method: Method<Request, unknown, never, Reply, false>,
     request: Request,
   ): Promise<PeerAnswer<Reply>> {
@@ -53,7 +53,8 @@ export class MasterPeers {
     try {
       if (!reachable || this.#isClosed) throw new OpError("DL_ERR_UNREACHABLE", apiAddress);
       this.#access ??= Access.of(this.#credentials);
-      const link = this.#links.get(apiAddress) ?? new HostLink(new Connection(apiAddress, this.#access));
+      const link =
+        this.#links.get(apiAddress) ?? new HostCallSender(new MonitoredHostConnection(apiAddress, this.#access));
       this.#links.set(apiAddress, link);
       return { master, reply: await link.call(method, request, createCallLimit(TIMEOUT_MS)) };
     } catch (error) {

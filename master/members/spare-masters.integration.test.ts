@@ -6,7 +6,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { newlyFatal } from "../../test/kit/survival.js";
 import { eventually } from "../../test/kit/wait.js";
-import { mustDelayPromotion, nextSpareStep } from "./spare-masters.js";
+import { mustDelayPromotion, nextSpareMasterStep } from "./spare-masters.js";
 
 const DEAD_MS = 60_000;
 
@@ -35,12 +35,12 @@ function leader(
   return { ...base, ...log, configChangeIndex: 1, lineage: 0, membership, progress };
 }
 
-type Rules = Parameters<typeof nextSpareStep>[1];
+type Rules = Parameters<typeof nextSpareMasterStep>[1];
 const RULES: Rules = { spares: ["s1", "s2"], wanted: 3, deadMs: DEAD_MS };
 
 function stepWith(rules: Partial<Rules> = {}) {
   return (...state: Parameters<typeof leader>): string => {
-    const next = nextSpareStep(leader(...state), { ...RULES, ...rules });
+    const next = nextSpareMasterStep(leader(...state), { ...RULES, ...rules });
     return next === undefined ? "" : `${next.kind} ${next.raftAddress}`;
   };
 }
@@ -59,7 +59,7 @@ test("a spare is added first, the dead master is removed when it has caught up, 
   assert.equal(step(["a", "b", "c"], [], [1]), "", "the leader itself is alive");
   assert.equal(step(["a", "b"], [], []), "", "an operator has removed one");
   assert.equal(stepWith({ spares: [] })(["a", "b", "c"], [], [3]), "");
-  assert.equal(nextSpareStep({ ...leader(["a", "b", "c"], [], [3]), isLeader: false }, RULES), undefined);
+  assert.equal(nextSpareMasterStep({ ...leader(["a", "b", "c"], [], [3]), isLeader: false }, RULES), undefined);
 });
 
 test("M9: whichever step is due for a spare that has caught up, the masters survive what they survived before", () => {
@@ -69,7 +69,7 @@ test("M9: whichever step is due for a spare that has caught up, the masters surv
     ["a", "b", "c", "d", "e"],
   ]) {
     const info = leader(voters, ["s1"], [3]);
-    const isRemoved = nextSpareStep(info, { ...RULES, wanted: voters.length })?.kind === "remove";
+    const isRemoved = nextSpareMasterStep(info, { ...RULES, wanted: voters.length })?.kind === "remove";
     assert.equal(mustDelayPromotion(info), isRemoved, "exactly one of the two steps is due");
     const next = new Map(info.membership.voters);
     if (isRemoved) next.delete(3);

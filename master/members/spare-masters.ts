@@ -21,12 +21,12 @@ import {
   silentVoters,
   whyMasterReplacementIsBlocked,
 } from "./master-members.js";
-import type { Store } from "./store.js";
+import type { MasterStore } from "./store.js";
 
 /** Interval at which a waiting spare asks the masters whether it is needed. */
-export const SPARE_POLL_MS = 5_000;
+export const SPARE_MASTER_POLL_MS = 5_000;
 /** A spare counts as running for this long after its last poll. */
-const RUNNING_MS = 3 * SPARE_POLL_MS;
+const RUNNING_MS = 3 * SPARE_MASTER_POLL_MS;
 /**
  * A spare that does not join is abandoned. For this long afterwards, that spare gets no preference for being known to
  * run. Otherwise two broken spares would alternate quickly.
@@ -34,9 +34,9 @@ const RUNNING_MS = 3 * SPARE_POLL_MS;
 const RETRY_MS = 120_000;
 
 /** The options for replacing dead masters with spare masters. */
-export interface SpareOptions {
+export interface DeadMasterReplacerOptions {
   readonly env: Env;
-  readonly store: Store;
+  readonly store: MasterStore;
   /** Raft addresses of the spare masters. */
   readonly spares: readonly string[];
   /** Number of configured masters. */
@@ -46,14 +46,14 @@ export interface SpareOptions {
 }
 
 /** One step in replacing a dead master by a spare: the addition or removal of the master at an address. */
-export interface SpareStep {
+export interface SpareMasterStep {
   readonly kind: "add" | "remove";
   readonly raftAddress: string;
   readonly why: string;
 }
 
 /** The state of one spare, which is a standby master that can take the place of a dead one. */
-export interface SpareState {
+export interface SpareMasterState {
   readonly raftAddress: string;
   /**
    * A `ready` spare is running and waiting. A `silent` spare is not a member of shard 0, and has not polled recently. A
@@ -62,7 +62,7 @@ export interface SpareState {
   readonly state: "ready" | "silent" | "joining" | "voter";
 }
 
-interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
+interface Rules extends Pick<DeadMasterReplacerOptions, "spares" | "wanted" | "deadMs"> {
   /**
    * Spares that are known to run. Spares of versions before 0.3 do not announce themselves, so they are tried one after
    * another.
@@ -78,7 +78,7 @@ interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
 }
 
 /** Returns the leader's next step in replacing a dead master by a spare, or undefined if none is needed or possible. */
-export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | undefined {
+export function nextSpareMasterStep(info: ClusterInfo, rules: Rules): SpareMasterStep | undefined {
   const { membership } = info;
   const { spares, wanted, running = [], tried = [] } = rules;
   if (!info.isLeader || membership === undefined || spares.length === 0) return undefined;
@@ -105,7 +105,7 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   return next === undefined ? undefined : { kind: "add", raftAddress: next, why: need.why };
 }
 
-function deadMaster(info: ClusterInfo, { deadMs }: Rules): Omit<SpareStep, "kind"> | undefined {
+function deadMaster(info: ClusterInfo, { deadMs }: Rules): Omit<SpareMasterStep, "kind"> | undefined {
   for (const [replicaId, raftAddress] of info.membership?.voters ?? []) {
     const forMs = silentMs(info, replicaId);
     if (replicaId === info.replicaId || forMs < deadMs) continue;
@@ -129,14 +129,14 @@ export function mustDelayPromotion(info: ClusterInfo): boolean {
 }
 
 /** Replaces dead masters by spares, which are the standby masters of the setting `spareMasters`. */
-export class SpareMasters {
-  readonly #options: SpareOptions;
+export class DeadMasterReplacer {
+  readonly #options: DeadMasterReplacerOptions;
   /** Maps a spare's address to the time at which the spare last polled. */
   readonly #askedMs = new Map<string, TimeMs>();
   /** Maps a spare's address to the time at which this master last added or removed the spare. */
   readonly #triedMs = new Map<string, TimeMs>();
 
-  constructor(options: SpareOptions) {
+  constructor(options: DeadMasterReplacerOptions) {
     this.#options = options;
   }
 
@@ -147,7 +147,7 @@ export class SpareMasters {
     if (this.#options.spares.includes(raftAddress)) this.#askedMs.set(raftAddress, this.#options.env.now());
   }
 
-  list(): SpareState[] {
+  list(): SpareMasterState[] {
     const { voters, nonVotings } = this.#options.store.membership() ?? {};
     return this.#options.spares.map((raftAddress) => {
       if ([...(voters?.values() ?? [])].includes(raftAddress)) return { raftAddress, state: "voter" };
@@ -171,7 +171,8 @@ export class SpareMasters {
     if (dead === undefined) return texts.join("; ");
     const whyNot = whyMasterReplacementIsBlocked(this.#options.store);
     if (whyNot !== "") texts.push(whyNot);
-    else if (texts.length === 1 && nextSpareStep(info, this.#options) === undefined) texts.push("no spare is free");
+    else if (texts.length === 1 && nextSpareMasterStep(info, this.#options) === undefined)
+      texts.push("no spare is free");
     return texts.join("; ");
   }
 
@@ -197,7 +198,12 @@ export class SpareMasters {
       (at) => this.#isRecent(this.#askedMs, at, RUNNING_MS) && !this.#isRecent(this.#triedMs, at, RETRY_MS),
     );
     const successorId = store.view().masterReplacement?.newId;
-    const step = nextSpareStep(store.info(), { ...rules, running, tried: [...this.#triedMs.keys()], successorId });
+    const step = nextSpareMasterStep(store.info(), {
+      ...rules,
+      running,
+      tried: [...this.#triedMs.keys()],
+      successorId,
+    });
     if (step === undefined) return;
     const { kind, raftAddress, why } = step;
     try {

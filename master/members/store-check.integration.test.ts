@@ -7,20 +7,26 @@ import { filesBelow, flipBitIn } from "../../test/kit/flip-bit.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { Store } from "./store.js";
+import { MasterStore } from "./store.js";
 
 const ADDRESS = "127.0.0.1:1";
 const TEXT = "an old event";
 
 test("a damaged snapshot of shard 0 is saved again, and the master starts from it", async (t) => {
-  const stores: Store[] = [];
+  const stores: MasterStore[] = [];
   t.after(() => stores.at(-1)?.host.close());
   const dataDir = await tempDir();
-  const open = async (): Promise<Store> => {
+  const open = async (): Promise<MasterStore> => {
     const members = [{ replicaId: 1, raftAddress: ADDRESS, apiAddress: ADDRESS }];
     const host = { raftAddress: ADDRESS, dataDir, rttMs: 10, env: createSteadyEnv(), dataCheckIntervalMs: 1_000 };
     const known = async () => undefined;
-    const store = await Store.open({ ...host, members, known, onApplied() {}, factories: { transport: noNetwork() } });
+    const store = await MasterStore.open({
+      ...host,
+      members,
+      known,
+      onApplied() {},
+      factories: { transport: noNetwork() },
+    });
     stores.push(store);
     return store;
   };

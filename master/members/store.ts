@@ -6,21 +6,21 @@
 import { NodeHost, type NodeHostOptions, VERSION, withPeerRules } from "../../nodehost/index.js";
 import { isErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
-import { type Build, FEATURE_LEVEL } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ReplicaId, type ShardId, type Term } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import {
-  type Command,
-  type CommandResult,
-  checkSupported,
-  decodeResult,
-  encodeCommand,
+  checkCommandFeatureLevel,
+  decodeMasterCommandResult,
+  encodeMasterCommand,
+  type MasterCommand,
+  type MasterCommandResult,
   MasterDb,
   type MasterView,
   type ShardRecord,
 } from "../db/index.js";
-import { decideMasterStart, type KnownMasters, type MasterMember } from "./identify.js";
-import { MasterBuilds } from "./master-builds.js";
+import { decideMasterStart, type MasterMember, type ReportedMasterMembership } from "./identify.js";
+import { MasterVersionGuard } from "./master-builds.js";
 
 const PROPOSE_TIMEOUT_MS = 5_000;
 const HANDOVER_TIMEOUT_MS = 1_000;
@@ -31,14 +31,14 @@ const FAULT_CODES: ReadonlyMap<string, string> = new Map([
 ]);
 const NO_LEADER = { leaderId: 0, term: 0 };
 
-export interface StoreOptions extends NodeHostOptions {
+export interface MasterStoreOptions extends NodeHostOptions {
   /** The configured initial masters. */
   readonly members: readonly MasterMember[];
   /**
    * Asks the running masters for the state of shard 0. Resolves to undefined if none of them answers. `present` lists
    * the replicas of shard 0 that have data in this master's directory.
    */
-  readonly known: (present: readonly ReplicaId[]) => Promise<KnownMasters | undefined>;
+  readonly known: (present: readonly ReplicaId[]) => Promise<ReportedMasterMembership | undefined>;
   /** See `MasterOptions.assumeNew`. */
   readonly assumeNew?: boolean | undefined;
   /** Called after commands were applied to the local replica. */
@@ -46,7 +46,7 @@ export interface StoreOptions extends NodeHostOptions {
 }
 
 /** Who leads shard 0 in which term, as this master sees it. `leading` is true if this master is the leader. */
-export interface Leadership {
+export interface MasterLeadership {
   readonly leading: boolean;
   readonly leaderId: ReplicaId;
   readonly term: Term;
@@ -57,17 +57,17 @@ interface StoreParts {
   readonly db: MasterDb;
   readonly replicaId: ReplicaId;
   readonly address: string;
-  readonly builds: MasterBuilds;
+  readonly builds: MasterVersionGuard;
 }
 
 /** This master's replica of shard 0, through which it reads and changes the masters' replicated state. */
-export class Store {
+export class MasterStore {
   readonly #host: NodeHost;
   readonly #db: MasterDb;
   readonly #replicaId: ReplicaId;
   /** The address that others use, which may differ from the listen address. */
   readonly #address: string;
-  readonly #builds: MasterBuilds;
+  readonly #builds: MasterVersionGuard;
 
   private constructor({ host, db, replicaId, address, builds }: StoreParts) {
     this.#address = address;
@@ -78,11 +78,11 @@ export class Store {
   }
 
   /** Opens the directory and starts this master's replica of shard 0, for the first time or again. */
-  static async open(options: StoreOptions): Promise<Store> {
+  static async open(options: MasterStoreOptions): Promise<MasterStore> {
     const { members, known: ask, onApplied, assumeNew, ...rest } = options;
     const { raftAddress, dataDir } = rest;
     const db = new MasterDb(onApplied);
-    const builds = new MasterBuilds(() => db.featureLevel, rest.env?.wallClockMs() ?? 0);
+    const builds = new MasterVersionGuard(() => db.featureLevel, rest.env?.wallClockMs() ?? 0);
     const transport = withPeerRules(builds, rest.factories?.transport);
     const host = await NodeHost.open({ ...rest, factories: { ...rest.factories, transport } });
     try {
@@ -99,7 +99,7 @@ export class Store {
       const snapshots = { snapshotEntries: 5_000, compactionOverhead: 1_000 };
       const config = { shardId: MASTER_SHARD, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };
       await host.startConcurrentReplica(initial, start.how === "join", () => db, config);
-      return new Store({ host, db, replicaId, address: raftAddress, builds });
+      return new MasterStore({ host, db, replicaId, address: raftAddress, builds });
     } catch (error) {
       await host.close();
       throw db.refusal ?? error;
@@ -137,7 +137,7 @@ export class Store {
     return this.#db.featureLevel;
   }
 
-  leadership(): Leadership {
+  leadership(): MasterLeadership {
     // This is called for every report, so it avoids the more expensive `info()`.
     try {
       const { leaderId, term } = this.#host.getLeaderId(MASTER_SHARD) ?? NO_LEADER;
@@ -161,7 +161,7 @@ export class Store {
   /** Version and feature level of the master at this address, as received when it connected. */
   buildOf(raftAddress: string): Build | undefined {
     if (raftAddress === this.#address) {
-      return { version: VERSION, featureLevel: FEATURE_LEVEL, startedAtMs: this.#builds.startedAtMs };
+      return { version: VERSION, featureLevel: FEATURE_LEVEL_MAX, startedAtMs: this.#builds.startedAtMs };
     }
     return this.#builds.of(raftAddress);
   }
@@ -178,18 +178,20 @@ export class Store {
    * Commits one command and returns its result. Throws OpError if the command was not applied or its outcome is
    * unknown, and DL_ERR_VERSION if some master might not support the command.
    */
-  async propose(command: Command): Promise<CommandResult> {
-    checkSupported(this.#db, command.kind);
+  async propose(command: MasterCommand): Promise<MasterCommandResult> {
+    checkCommandFeatureLevel(this.#db, command.kind);
     const session = this.#host.getNoOPSession(MASTER_SHARD);
-    const result = await this.#host.syncPropose(session, encodeCommand(command), { timeoutMs: PROPOSE_TIMEOUT_MS });
-    return decodeResult(result);
+    const result = await this.#host.syncPropose(session, encodeMasterCommand(command), {
+      timeoutMs: PROPOSE_TIMEOUT_MS,
+    });
+    return decodeMasterCommandResult(result);
   }
 
   /**
    * Like `propose`, but also throws if the command is refused. Returns the id of what the command has created, such as
    * an operation.
    */
-  async commit(command: Command): Promise<number> {
+  async commit(command: MasterCommand): Promise<number> {
     const { code, id, detail } = await this.propose(command);
     if (code !== "ok") throw new OpError(code, detail);
     return id;

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { type DrainForecast, explainShard, forecastDrain } from "./index.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 const LONG_MS = 240_000;
 
@@ -93,7 +93,7 @@ test("a drain that cannot finish explains each remaining shard, moves the others
   assert.deepEqual(world.violations, []);
   const stuck = world.lastPlan?.shards.filter((s) => s.health === "unplaceable") ?? [];
   assert.equal(stuck.length, 6, "two hosts are left for three replicas");
-  for (const { waits } of stuck) assert.match(waitsText(waits), /no host may take a replica: .*draining/);
+  for (const { waits } of stuck) assert.match(describeWaitReasons(waits), /no host may take a replica: .*draining/);
   for (const shardId of world.shards.keys()) assert.equal(world.shards.get(shardId)?.membership.voters.size, 3);
 });
 
@@ -163,9 +163,9 @@ test("paused: nothing starts or continues, with a reason; restarts continue; aft
   const before = [world.commands.length, world.requests.length];
   world.run(30_000);
   assert.deepEqual([world.commands.length, world.requests.length], before);
-  assert.match(waitsText(world.lastPlan?.notDone[0]?.waits ?? []), /paused: upgrade \(by ann\)/);
+  assert.match(describeWaitReasons(world.lastPlan?.notDone[0]?.waits ?? []), /paused: upgrade \(by ann\)/);
   const status = world.lastPlan?.shards.find((s) => s.doing.includes("is paused"));
-  assert.match(waitsText(status?.waits ?? []), /paused: upgrade/);
+  assert.match(describeWaitReasons(status?.waits ?? []), /paused: upgrade/);
   const other = victim === 4 ? 3 : 4;
   world.kill(other);
   world.start(other);
@@ -194,7 +194,7 @@ test("canceled: the shard is held, the remains of the operation are removed, the
   world.run(holdUntilMs - world.nowMs - 1_000);
   assert.ok([...shard.membership.voters.values()].includes(victim), "the lost voter stays");
   const status = world.lastPlan?.shards[0];
-  assert.match(waitsText(status?.waits ?? []), /lost replica .* held by an operator: not now \(by bob\)/);
+  assert.match(describeWaitReasons(status?.waits ?? []), /lost replica .* held by an operator: not now \(by bob\)/);
   settled(world);
   assert.ok(![...shard.membership.voters.values()].includes(victim));
   assert.equal(world.state.history.find((o) => o.operationId === operationId)?.state, "canceled");

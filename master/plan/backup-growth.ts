@@ -6,7 +6,7 @@
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { ShardLoad } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
-import { storageOf } from "../../shared/types/storage.js";
+import { storageOfApp } from "../../shared/types/storage.js";
 import type { PlanView } from "./types.js";
 
 /** A conservative estimate of the speed of a backup while the hosts also serve calls. */
@@ -21,7 +21,7 @@ export function* forecastGrowthDuringBackup({ db, reports }: PlanView): SteppedC
   const growth = new Map<HostId, number>();
   const loadOf = (shardId: number): ShardLoad | undefined => reports.lastLeaderOf(shardId)?.info.load;
   for (const { spec, ranges } of db.keyspaces.values()) {
-    if (storageOf(spec.app) !== "disk") continue;
+    if (storageOfApp(spec.app) !== "disk") continue;
     // A backup opens a reader on all shards of a keyspace at the same time, and then saves them one by one. A shard's
     // files grow until it is saved, and on average a shard waits for half of the other shards.
     const bytes = ranges.reduce((sum, { shardId }) => sum + (loadOf(shardId)?.sizeBytes ?? 0), 0);

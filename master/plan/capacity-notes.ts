@@ -11,9 +11,15 @@ import type { ReportView } from "../detect/index.js";
 import { forecastGrowthDuringBackup } from "./backup-growth.js";
 import { PlanContext } from "./context.js";
 import { isLackOfCapacity, whyHostCannotTakeReplica } from "./placement/placement.js";
-import { capacityWarning, DISK, HEAP, type Resource, type ResourceName } from "./placement/resources.js";
+import {
+  capacityWarning,
+  DISK_RESOURCE,
+  HEAP_RESOURCE,
+  type HostResource,
+  type HostResourceName,
+} from "./placement/resources.js";
 import type { Plan, PlanView } from "./types.js";
-import { reliefObstaclesText } from "./wait-text.js";
+import { fullHostReliefObstaclesText } from "./wait-text.js";
 
 const NAMED_MAX = 5;
 /**
@@ -36,27 +42,29 @@ export interface ResourceNotes {
 }
 
 /** What `status` says about the hosts' disk space and about their heap. */
-export type CapacityNotes = Readonly<Record<ResourceName, ResourceNotes>>;
+export type CapacityNotes = Readonly<Record<HostResourceName, ResourceNotes>>;
 
 export function* capacityNotes(view: PlanView, plan: Plan): SteppedComputation<CapacityNotes> {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
-  return { disk: yield* notesOf(ctx, plan, DISK), heap: yield* notesOf(ctx, plan, HEAP) };
+  return { disk: yield* notesOf(ctx, plan, DISK_RESOURCE), heap: yield* notesOf(ctx, plan, HEAP_RESOURCE) };
 }
 
 /** Returns the warnings for the reply to an admin request that puts new shards on these hosts. */
 export function hostCapacityWarnings(reports: ReportView, hostIds: Iterable<HostId>): string[] {
   const lines = [...hostIds].flatMap((hostId) =>
-    [DISK, HEAP].flatMap(({ name }) => warningLine(reports, hostId, name).map((line) => `warning: ${line}`)),
+    [DISK_RESOURCE, HEAP_RESOURCE].flatMap(({ name }) =>
+      warningLine(reports, hostId, name).map((line) => `warning: ${line}`),
+    ),
   );
   return lines.slice(0, NAMED_MAX);
 }
 
-function warningLine(reports: ReportView, hostId: HostId, name: ResourceName): string[] {
+function warningLine(reports: ReportView, hostId: HostId, name: HostResourceName): string[] {
   const warning = capacityWarning(name, reports.of(hostId)?.load);
   return warning === "" ? [] : [`host ${hostId}: ${warning}`];
 }
 
-function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): SteppedComputation<ResourceNotes> {
+function* notesOf(ctx: PlanContext, plan: Plan, resource: HostResource): SteppedComputation<ResourceNotes> {
   const { name } = resource;
   const free = new Map(ctx.current.all().map(({ hostId }) => [hostId, ctx.capacity.freeBytes(hostId, resource)]));
   const hosts = ctx.hosts.filter(({ hostId }) => free.has(hostId));
@@ -64,14 +72,14 @@ function* notesOf(ctx: PlanContext, plan: Plan, resource: Resource): SteppedComp
   const warned = hosts.toReversed().flatMap(({ hostId }) => {
     const why = plan.unrelieved?.get(hostId);
     return warningLine(ctx.view.reports, hostId, name).map((line) =>
-      why ? `${line}; its replicas stay: ${reliefObstaclesText(why)}` : line,
+      why ? `${line}; its replicas stay: ${fullHostReliefObstaclesText(why)}` : line,
     );
   });
   const lines = warned.slice(0, NAMED_MAX);
   if (warned.length > NAMED_MAX) lines.push(`and ${warned.length - NAMED_MAX} more; see drumline host list`);
   const shortage = yield* shortageOf(ctx, plan, resource, hosts);
   if (shortage !== undefined) lines.push(`${shortage}: ${TEXTS[name].remedy}`);
-  if (resource === DISK) lines.push(...(yield* backupLines(ctx.view, free)));
+  if (resource === DISK_RESOURCE) lines.push(...(yield* backupLines(ctx.view, free)));
   return { lines, nearlyFull: warned.length, isShort: shortage !== undefined };
 }
 
@@ -89,7 +97,7 @@ function* backupLines(view: PlanView, free: ReadonlyMap<HostId, number>): Steppe
  * Describes a shortage of the resource, now or after the loss of one machine. Returns undefined if there is none.
  * `hosts` must be sorted with the emptiest host first.
  */
-function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: readonly HostRecord[]) {
+function* shortageOf(ctx: PlanContext, plan: Plan, resource: HostResource, hosts: readonly HostRecord[]) {
   const { one, many } = TEXTS[resource.name];
   const waiting = plan.shards.filter(({ lacks }) => lacks?.includes(resource.name)).length;
   const shards = waiting === 1 ? "1 shard lacks" : `${waiting} shards lack`;
@@ -105,7 +113,7 @@ function* shortageOf(ctx: PlanContext, plan: Plan, resource: Resource, hosts: re
 /**
  * Returns the host ids of each of the fullest machines. A host without the label `machine` counts as its own machine.
  */
-function fullestMachines({ view }: PlanContext, resource: Resource, hosts: readonly HostRecord[]): HostId[][] {
+function fullestMachines({ view }: PlanContext, resource: HostResource, hosts: readonly HostRecord[]): HostId[][] {
   const machines = new Map<string, { readonly hostIds: HostId[]; bytes: number }>();
   for (const { hostId, labels } of hosts) {
     const name = labels["machine"] || hostId;
@@ -123,7 +131,7 @@ function fullestMachines({ view }: PlanContext, resource: Resource, hosts: reado
  * Simulates the loss of the `lost` hosts. Returns false if one of their replicas would find no new host for lack of
  * this resource.
  */
-function canTakeOver(ctx: PlanContext, { name }: Resource, lost: readonly HostId[], hosts: readonly HostRecord[]) {
+function canTakeOver(ctx: PlanContext, { name }: HostResource, lost: readonly HostId[], hosts: readonly HostRecord[]) {
   const { db, reports } = ctx.view;
   const others = hosts.filter(({ hostId }) => !lost.includes(hostId));
   ctx.capacity.forgetAssumed();

@@ -8,14 +8,14 @@ import type { HostLoad } from "../../shared/types/control.js";
 import type { DataSetId, HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type HostRecord, type Operation, type ShardRecord, type ShardSpec, stepTargetOf } from "../db/index.js";
 import { CurrentReports, type HostView, type LeaderClaim } from "../detect/index.js";
-import { type RetiredShardCounts, retiredCounts } from "./balance/retired-counts.js";
-import { type SlowHosts, slowHosts } from "./balance/slow-hosts.js";
-import { makesNoProgress } from "./member-condition.js";
-import { PassMemory } from "./memory.js";
+import { countRetiredShardsByHost, type RetiredShardCounts } from "./balance/retired-counts.js";
+import { findSlowHosts, type SlowHosts } from "./balance/slow-hosts.js";
+import { isNotApplyingOrServing } from "./member-condition.js";
+import { PlanMemoryBuilder } from "./memory.js";
 import { HostCapacity } from "./placement/capacity.js";
-import { type PlacementRules, parseRules } from "./placement/placement-rules.js";
-import { ReplicaAdditions } from "./repair/replica-additions.js";
-import { LARGE_BYTES, transferWeight } from "./repair/transfer-weight.js";
+import { type PlacementRules, parsePlacementRules } from "./placement/placement-rules.js";
+import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
+import { LARGE_TRANSFER_BYTES, shardRepairWeight } from "./repair/transfer-weight.js";
 import type { PlanView } from "./types.js";
 import type { BalancingExclusion, EvacuationReason, PlanningRestriction, ShardHoldWait } from "./waits.js";
 
@@ -33,7 +33,7 @@ export class PlanContext {
    */
   readonly nowMs: number;
   readonly seed: number;
-  readonly memory: PassMemory;
+  readonly memory: PlanMemoryBuilder;
   /** Number of replicas that this pass assigns to each host, in addition to the committed ones. */
   readonly #planned = new Map<HostId, number>();
   /**
@@ -61,7 +61,7 @@ export class PlanContext {
   #moves = 0;
   #hosts: readonly HostRecord[] | undefined;
   #fullHosts: ReadonlyMap<HostId, HostLoad> | undefined;
-  #additions: ReplicaAdditions | undefined;
+  #additions: ReplicaAdditionSummary | undefined;
   #retired: RetiredShardCounts | undefined;
   #restraints: readonly PlanningRestriction[] | undefined;
   /** The number of repairs in flight. */
@@ -77,12 +77,12 @@ export class PlanContext {
     this.capacity = new HostCapacity(view.reports);
     this.nowMs = nowMs;
     this.seed = seed;
-    this.memory = new PassMemory(view.memory, nowMs, view.config.coolMs);
+    this.memory = new PlanMemoryBuilder(view.memory, nowMs, view.config.coolMs);
     for (const operation of view.db.operations.values()) this.#count(operation);
     // The result is not needed here. The call is made because it updates each host's stall timer, which must also run
     // while no repair is waiting for the host.
     for (const hostId of this.#incoming.keys()) this.areSnapshotTransfersStalled(hostId);
-    this.slow = slowHosts(this);
+    this.slow = findSlowHosts(this);
   }
 
   #count(operation: Operation): void {
@@ -90,7 +90,7 @@ export class PlanContext {
     if (operation.kind === "create" || operation.kind === "recover" || operation.kind === "split") return;
     if (this.#isParked(operation)) return;
     const joins = stepTargetOf(operation, "join");
-    if (joins !== undefined) bump(this.#incoming, joins.hostId, transferWeight(this.view, operation.shardId));
+    if (joins !== undefined) bump(this.#incoming, joins.hostId, shardRepairWeight(this.view, operation.shardId));
     if (joins !== undefined) bump(this.#incomingIds, joins.hostId, operation.operationId);
     if (operation.kind !== "move") {
       this.noteRepair(operation.shardId);
@@ -112,7 +112,7 @@ export class PlanContext {
   #isParked({ operationId, shardId, step, steps }: Operation): boolean {
     const { db, config } = this.view;
     const [shard, leader] = [db.shards.get(shardId), this.current.leaderOf(shardId)];
-    const isLed = leader !== undefined && !makesNoProgress(leader.info);
+    const isLed = leader !== undefined && !isNotApplyingOrServing(leader.info);
     const isCopy = steps[step]?.kind === "catchUp" || steps[step]?.kind === "join";
     if (steps[step]?.kind === "goOnAlone" || (isCopy && isLed && shard && !this.holdOf(shard))) return false;
     return this.memory.shard(shardId).hasLasted("parked", config.timing.downMs, `${operationId}.${step}`);
@@ -122,7 +122,7 @@ export class PlanContext {
   rules(spec: ShardSpec): PlacementRules {
     let rules = this.#rules.get(spec);
     if (rules === undefined) {
-      rules = parseRules(spec.placement).rules;
+      rules = parsePlacementRules(spec.placement).rules;
       this.#rules.set(spec, rules);
     }
     return rules;
@@ -154,8 +154,8 @@ export class PlanContext {
     return this.hadUnhealthyReplica(hostId) || this.additions.badTargets.has(hostId);
   }
 
-  get additions(): ReplicaAdditions {
-    this.#additions ??= new ReplicaAdditions(this.view, this.current);
+  get additions(): ReplicaAdditionSummary {
+    this.#additions ??= new ReplicaAdditionSummary(this.view, this.current);
     return this.#additions;
   }
 
@@ -278,7 +278,7 @@ export class PlanContext {
   }
 
   get #retiredCounts(): RetiredShardCounts {
-    this.#retired ??= retiredCounts(this.view.db, this.current);
+    this.#retired ??= countRetiredShardsByHost(this.view.db, this.current);
     return this.#retired;
   }
 
@@ -339,9 +339,9 @@ export class PlanContext {
     return this.#incomingLarge.get(hostId) ?? 0;
   }
 
-  /** True if the shard has at least `LARGE_BYTES`; false if no leader has reported a size. */
+  /** True if the shard has at least `LARGE_TRANSFER_BYTES`; false if no leader has reported a size. */
   isLarge(shardId: ShardId): boolean {
-    return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
+    return (this.view.reports.lastLeaderOf(shardId)?.info.load?.sizeBytes ?? 0) >= LARGE_TRANSFER_BYTES;
   }
 
   /** If the repair transfers a large shard, adds one to the `incomingLarge` count of the target host `to`. */
@@ -371,12 +371,12 @@ export class PlanContext {
 
   noteRepair(shardId: ShardId): void {
     this.repairsOpen += 1;
-    this.repairsWeight += transferWeight(this.view, shardId);
+    this.repairsWeight += shardRepairWeight(this.view, shardId);
   }
 
   noteIncoming(hostId: HostId, shardId: ShardId): void {
     this.notePlaced(hostId);
-    bump(this.#incoming, hostId, transferWeight(this.view, shardId));
+    bump(this.#incoming, hostId, shardRepairWeight(this.view, shardId));
   }
 
   /** Reserves a request to the host. Returns false if the limit is reached. */
@@ -417,7 +417,7 @@ export class PlanContext {
   }
 
   #noteMove(from: HostId, to: HostId, shardId: ShardId): void {
-    const weight = transferWeight(this.view, shardId);
+    const weight = shardRepairWeight(this.view, shardId);
     this.#moves += weight;
     bump(this.#outgoing, from);
     bump(this.#moving, from, weight);

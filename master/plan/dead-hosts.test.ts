@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { plan } from "./plan.js";
+import { runPlanningPass } from "./plan.js";
 
 const REMOVE_MS = 4 * TIMING.downMs;
 const REMOVING = { ...CONFIG, removeDownMs: REMOVE_MS };
@@ -86,7 +86,7 @@ test("masters whose recovery is not confirmed remove no host", () => {
   world.run(1_000);
   const removes = (masterLineage: number): boolean => {
     const view = { ...world.view(), masterLineage };
-    const { actions } = plan(view, view.detector.effectiveMs + REMOVE_MS, 1);
+    const { actions } = runPlanningPass(view, view.detector.effectiveMs + REMOVE_MS, 1);
     return actions.some((action) => action.kind === "commit" && action.command.kind === "removeHost");
   };
   assert.deepEqual([removes(0), removes(1)], [true, false]);

@@ -6,7 +6,7 @@
  * change of the leading master. The simulator checks this invariant as M20
  * (test/sim/system/invariants/m20-automatic-removal.ts).
  */
-import { durationText } from "../../shared/text/duration.js";
+import { exactDurationText } from "../../shared/text/duration.js";
 import type { HostId } from "../../shared/types/ids.js";
 import type { HostRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
@@ -17,7 +17,7 @@ import type { PlannedAction, PlanView } from "./types.js";
  * Plans the removal of the hosts that have been down and empty for long enough. It must run after all rules that place
  * replicas: a new shard may assign a voter to a silent host, which is then no longer empty.
  */
-export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
+export function planDeadHostRemovals(ctx: PlanContext): PlannedAction[] {
   const { config, wallClockMs: atMs } = ctx.view;
   const { removeDownMs } = config;
   if (removeDownMs === 0) return [];
@@ -25,7 +25,7 @@ export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
   if (dead.length === 0 || !isOrdinaryTime(ctx)) return [];
   const inOperations = hostsInOperations(ctx.view);
   const liveZones = new Set(ctx.hosts.filter(({ hostId }) => ctx.current.has(hostId)).map(zoneOf));
-  const reason = `down without replicas for ${durationText(removeDownMs)} (removeDownAfter)`;
+  const reason = `down without replicas for ${exactDurationText(removeDownMs)} (removeDownAfter)`;
   // Keep a host while its whole zone is silent. A zone outage can last longer than the repair of its replicas, and its
   // hosts still return with the zone.
   return dead
@@ -37,7 +37,7 @@ export function removeDeadHosts(ctx: PlanContext): PlannedAction[] {
 }
 
 /** The time until the host is removed if nothing changes; undefined if its removal is not pending. */
-export function removalInMs({ memory, detector, config }: PlanView, hostId: HostId): number | undefined {
+export function msUntilHostRemoval({ memory, detector, config }: PlanView, hostId: HostId): number | undefined {
   const sinceMs = memory.hosts.get(hostId)?.removable?.atMs;
   return sinceMs === undefined ? undefined : Math.max(0, sinceMs + config.removeDownMs - detector.effectiveMs);
 }

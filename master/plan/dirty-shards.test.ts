@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
 import type { HostState } from "../detect/index.js";
-import { DirtyShards, type PlanView, plan } from "./index.js";
+import { DirtyShards, type PlanView, runPlanningPass } from "./index.js";
 
 const SHARDS = 10;
 
@@ -20,7 +20,7 @@ test("settled shards are skipped when hosts return from a silence, but not when 
   const view = world.view();
   const nothing = new Set<number>();
   assert.equal(dirtyShards.shardsToCheck(view, nothing), undefined, "at first everything");
-  const all = plan(view, view.detector.effectiveMs, 1);
+  const all = runPlanningPass(view, view.detector.effectiveMs, 1);
   dirtyShards.settle(all);
   assert.deepEqual(all.open, []);
   const checked = (["Suspect", "Up", "Refused"] as const).map((state) => {
@@ -38,6 +38,6 @@ test("all shards are checked in turn, whatever happened", () => {
   const dirtyShards = new DirtyShards();
   const view = world.view();
   dirtyShards.shardsToCheck(view, new Set());
-  dirtyShards.settle({ ...plan(view, view.detector.effectiveMs, 1), open: [] });
+  dirtyShards.settle({ ...runPlanningPass(view, view.detector.effectiveMs, 1), open: [] });
   assert.equal(dirtyShards.shardsToCheck(view, new Set())?.length, SHARDS);
 });

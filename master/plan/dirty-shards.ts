@@ -11,7 +11,7 @@
  */
 import type { DataSetId, HostId, ShardId } from "../../shared/types/ids.js";
 import { changedKeys, compareByTableOrder, type HostRecord, type MasterView } from "../db/index.js";
-import { CurrentReports, HOST_STATES, type HostState } from "../detect/index.js";
+import { CurrentReports, HOST_STATE_TRAITS, type HostState } from "../detect/index.js";
 import type { Plan, PlanView } from "./types.js";
 
 /** Number of shards per cycle that are checked in rotation, in case a change was missed. */
@@ -142,5 +142,5 @@ function isSame(a: HostSight, b: HostSight): boolean {
  * replicas and leaders, so a change between them does not affect a shard that matches its spec.
  */
 function isServing(state: HostState | undefined): boolean {
-  return state !== undefined && HOST_STATES[state].isServing;
+  return state !== undefined && HOST_STATE_TRAITS[state].isServing;
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
-import { requestLeader } from "./admin/leader-move.js";
+import { validateLeaderTransfer } from "./admin/leader-move.js";
 import { PlanContext } from "./context.js";
 import {
   findHostLeaderConcern,
@@ -56,10 +56,10 @@ test("an operator may choose an unchecked replica as the leader, and is warned",
   const world = World.ready(3, [{}]);
   const { membership, leader } = world.shards.get(1) ?? assert.fail();
   const [replicaId, hostId] = [...membership.voters].find(([id]) => id !== leader) ?? assert.fail();
-  assert.doesNotMatch(requestLeader(world.view(), 1, hostId).lines.join(), /warning/);
+  assert.doesNotMatch(validateLeaderTransfer(world.view(), 1, hostId).lines.join(), /warning/);
   Object.assign(world.hosts.get(hostId)?.replica(1, replicaId) ?? assert.fail(), { unchecked: true });
   world.step();
-  assert.match(requestLeader(world.view(), 1, hostId).lines.join(), /warning: replica \d+ is not checked yet/);
+  assert.match(validateLeaderTransfer(world.view(), 1, hostId).lines.join(), /warning: replica \d+ is not checked yet/);
 });
 
 test("a leader without NATS never hands over to a full disk, and rarely to an unchecked replica", () => {

@@ -1,7 +1,7 @@
 /**
  * Decides whether a member may become the leader of its shard. The answer depends on the purpose of the transfer: an
  * optional transfer needs a perfectly healthy target, while a leader that must step down accepts almost any target. The
- * shard's placement rule for leaders is checked separately, by `isPreferredLeader`.
+ * shard's placement rule for leaders is checked separately, by `isPreferredLeaderHost`.
  *
  * docs/internals/masters.md also shows the table `LEADER_ELIGIBILITY`, and a test compares the two copies.
  */
@@ -28,9 +28,9 @@ export type LeaderTransferPurpose =
  * Whether a member may become the leader. The values "second" and "last" make the member a second or last choice: they
  * allow the transfer, but only if there is no better member.
  */
-export type Eligibility = "yes" | "second" | "last" | "no";
+export type LeaderEligibility = "yes" | "second" | "last" | "no";
 
-type Row = Readonly<Record<LeaderTransferPurpose, Eligibility>>;
+type Row = Readonly<Record<LeaderTransferPurpose, LeaderEligibility>>;
 
 /**
  * Whether a member may become the leader. Each row is a concern: a fact that may make the member unsuitable. Each
@@ -102,7 +102,7 @@ export function leaderCandidatePenalty(
   member: Candidate,
   purpose: LeaderTransferPurpose,
 ): number {
-  const is = (choice: Eligibility): boolean =>
+  const is = (choice: LeaderEligibility): boolean =>
     CONCERNS.some((concern) => LEADER_ELIGIBILITY[concern][purpose] === choice && applies(ctx, concern, shard, member));
   return (is("last") ? LAST_CHOICE_PENALTY : 0) + (is("second") ? 1 : 0);
 }
@@ -114,7 +114,7 @@ export function isHostInService(ctx: PlanContext, hostId: HostId): boolean {
 }
 
 /** True if the shard has no rule for leaders, or the host matches it. */
-export function isPreferredLeader(ctx: PlanContext, spec: ShardSpec, hostId: HostId): boolean {
+export function isPreferredLeaderHost(ctx: PlanContext, spec: ShardSpec, hostId: HostId): boolean {
   const rule = spec.placement.length === 0 ? undefined : ctx.rules(spec).leader;
   if (rule === undefined) return true;
   const host = ctx.view.db.hosts.get(hostId);

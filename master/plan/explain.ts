@@ -6,10 +6,10 @@ import { findRetiringSplit } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import { PlanContext } from "./context.js";
 import { hostsWithBrokenLinks } from "./repair/lagging.js";
-import { ReplicaAdditions } from "./repair/replica-additions.js";
+import { ReplicaAdditionSummary } from "./repair/replica-additions.js";
 import { applyShardRules } from "./shard-rules.js";
 import type { PlanView } from "./types.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 /** Returns the hosts that should not lead because they are slow, each with the reason. */
 export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
@@ -26,7 +26,7 @@ export function explainBrokenLinks(view: PlanView): ReadonlyMap<HostId, readonly
 
 /** Hosts that are avoided because adding a replica to them has failed, with the reason. */
 export function explainFailedTargetHosts(view: PlanView): ReadonlyMap<HostId, string> {
-  return new ReplicaAdditions(view, new CurrentReports(view)).badTargets;
+  return new ReplicaAdditionSummary(view, new CurrentReports(view)).badTargets;
 }
 
 /** Describes one shard for operators, in lines of text: its state, its members, and why the planner takes no action. */
@@ -66,11 +66,11 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   }
   if (wantedOperation !== undefined) {
     const built = wantedOperation.build();
-    const text = "steps" in built ? built.steps.map((s) => s.kind).join(" → ") : waitsText(built.waits);
+    const text = "steps" in built ? built.steps.map((s) => s.kind).join(" → ") : describeWaitReasons(built.waits);
     lines.push(`wanted: ${wantedOperation.kind}, ${wantedOperation.reason}: ${text}`);
   }
   if (status.doing !== "") lines.push(`doing: ${status.doing}`);
-  if (status.waits.length > 0) lines.push(`waiting: ${waitsText(status.waits)}`);
+  if (status.waits.length > 0) lines.push(`waiting: ${describeWaitReasons(status.waits)}`);
   if (shard.failure !== undefined) lines.push(`last failure (${shard.failure.count}): ${shard.failure.reason}`);
   return lines;
 }

@@ -19,7 +19,7 @@ import {
   placeReplica,
   sharedDomainScore,
 } from "./placement/placement.js";
-import { DISK } from "./placement/resources.js";
+import { DISK_RESOURCE } from "./placement/resources.js";
 import {
   hostsWithReplicaOf,
   remainingVoterHosts,
@@ -28,7 +28,7 @@ import {
   shardFacts,
 } from "./shard-facts.js";
 import type { PlanView, ShardExplanationLine } from "./types.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 interface Found {
   /** Members that could not leave, with the reason. */
@@ -132,12 +132,12 @@ function placeAll({ ctx, held, voting, found }: Placing, moving: readonly Moving
     // A possible lack of space only delays a drain. So if no host was found, try again with the limits of the command
     // `shard move` (`mark: "admin"`). The drain is refused only if that command would be refused as well.
     const manual = "place" in placement ? placement : placeReplica(ctx, { ...request, mark: "admin" });
-    if ("place" in manual && ctx.capacity.isAbove(manual.place.hostId, DISK, "relief"))
+    if ("place" in manual && ctx.capacity.isAbove(manual.place.hostId, DISK_RESOURCE, "relief"))
       found.short.add(manual.place.hostId);
     if (!("place" in placement)) {
       isPlaced = false;
       const list = placement.temporary || "place" in manual ? found.delayed : found.blocked;
-      list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${waitsText(placement.waits)}` });
+      list.push({ shardId, text: `replica ${replicaId} on ${hostId}: ${describeWaitReasons(placement.waits)}` });
       continue;
     }
     const to = placement.place.hostId;
@@ -208,8 +208,8 @@ interface Findings {
 }
 
 function tellUnplaced(findings: Findings, what: string, { waits, temporary }: PlacementFailure): void {
-  if (temporary) findings.lines.push(`${what} yet: ${waitsText(waits)}`);
-  else findings.against.push(`${what}: ${waitsText(waits)}`);
+  if (temporary) findings.lines.push(`${what} yet: ${describeWaitReasons(waits)}`);
+  else findings.against.push(`${what}: ${describeWaitReasons(waits)}`);
 }
 
 interface Changing {

@@ -1,7 +1,7 @@
 /**
- * Determines how high the feature level may rise, given the versions of the hosts. From FIRST_LEVEL_REQUIRING_HOSTS on,
- * a level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the entries
- * of object shards that it does not understand, and could then become the leader with a stale state.
+ * Determines how high the feature level may rise, given the versions of the hosts. From FIRST_LEVEL_NEEDING_ALL_HOSTS
+ * on, a level must be supported by the hosts as well as the masters. For example, a host of version 0.2 skips the
+ * entries of object shards that it does not understand, and could then become the leader with a stale state.
  *
  * Invariants: the level never rises above the level of any host that has a member or may get one. A silent host with
  * members counts as old, because it may return with any version. A host gets no replicas if it is below the current
@@ -9,8 +9,8 @@
  * accepted, so that the host is not mistaken for a dead host.
  */
 import {
-  FEATURE_LEVEL,
-  FIRST_LEVEL_REQUIRING_HOSTS,
+  FEATURE_LEVEL_MAX,
+  FIRST_LEVEL_NEEDING_ALL_HOSTS,
   PEER_LEVEL_MIN,
   peerTooOldMessage,
   versionOfLevel,
@@ -22,7 +22,7 @@ import type { PlanView } from "./types.js";
 export type FeatureLevelView = Pick<PlanView, "db" | "detector" | "reports">;
 
 /** The highest feature level that concerns only the masters, and that therefore works with hosts of any version. */
-const ANY_HOST = FIRST_LEVEL_REQUIRING_HOSTS - 1;
+const ANY_HOST = FIRST_LEVEL_NEEDING_ALL_HOSTS - 1;
 const NAMED_MAX = 5;
 
 /**
@@ -59,9 +59,9 @@ export function hostFeatureLevelNote(view: FeatureLevelView, hostId: HostId): st
     return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
   }
   if (!holdsLevelBack(view, hostId)) return "";
-  const isOld = report !== undefined && report.featureLevel < FEATURE_LEVEL;
-  const todo = isOld ? `install version ${versionOfLevel(FEATURE_LEVEL)} or later` : "start it, or remove it";
-  return `holds back feature level ${FEATURE_LEVEL}: ${todo}`;
+  const isOld = report !== undefined && report.featureLevel < FEATURE_LEVEL_MAX;
+  const todo = isOld ? `install version ${versionOfLevel(FEATURE_LEVEL_MAX)} or later` : "start it, or remove it";
+  return `holds back feature level ${FEATURE_LEVEL_MAX}: ${todo}`;
 }
 
 /** Returns one line per distinct `hostFeatureLevelNote`, with the Raft addresses of the hosts that have that note. */
@@ -81,7 +81,7 @@ export function featureLevelNoteLines(view: FeatureLevelView): string[] {
 }
 
 function holdsLevelBack(view: FeatureLevelView, hostId: HostId): boolean {
-  return view.db.featureLevel < FEATURE_LEVEL && (allowedBy(view, hostId) ?? FEATURE_LEVEL) < FEATURE_LEVEL;
+  return view.db.featureLevel < FEATURE_LEVEL_MAX && (allowedBy(view, hostId) ?? FEATURE_LEVEL_MAX) < FEATURE_LEVEL_MAX;
 }
 
 function* knownHosts({ db, reports }: FeatureLevelView): Generator<HostId> {

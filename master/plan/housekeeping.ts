@@ -15,7 +15,7 @@ import type { LeaderClaim, ReplicaObservation } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { buildHostRequestAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
-import type { Wait, ZombieKeptReason } from "./waits.js";
+import type { WaitReason, ZombieKeptReason } from "./waits.js";
 
 /**
  * The result of a planner rule that works without an operation. It holds the rule's actions, their descriptions for the
@@ -24,7 +24,7 @@ import type { Wait, ZombieKeptReason } from "./waits.js";
 export interface HousekeepingResult {
   readonly actions: readonly PlannedAction[];
   readonly doing: readonly string[];
-  readonly waiting: readonly Wait[];
+  readonly waiting: readonly WaitReason[];
 }
 
 /** The result of a rule that has nothing to do and nothing to wait for. */
@@ -34,7 +34,7 @@ export const NO_HOUSEKEEPING: HousekeepingResult = { actions: [], doing: [], wai
 export function planReplicaRestarts(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
-  const waiting: Wait[] = [];
+  const waiting: WaitReason[] = [];
   if (shard.tombstone) return { actions, doing, waiting };
   for (const [replicaId, hostId] of membersOfShard(shard)) {
     if (!isRestartable(ctx, shard, replicaId, hostId)) continue;
@@ -107,7 +107,7 @@ export function buildRetriedRequest(
 export function planZombieRemovals(ctx: PlanContext, shard: ShardRecord): HousekeepingResult {
   const actions: PlannedAction[] = [];
   const doing: string[] = [];
-  const waiting: Wait[] = [];
+  const waiting: WaitReason[] = [];
   const leader = ctx.current.leaderOf(shard.shardId);
   for (const seen of ctx.current.replicasOf(shard.shardId)) {
     if (isWanted(ctx, shard, seen)) continue;

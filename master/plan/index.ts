@@ -1,15 +1,15 @@
 /** Public interface of master/plan: the planner, the placement of new shards, and explanations. */
 import type { ReplicaLocation, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
-import { placeShard } from "./placement/placement.js";
+import { chooseInitialVoterHosts } from "./placement/placement.js";
 import type { PlanView } from "./types.js";
 
-export { type AcceptedLeaderTransfer, requestLeader } from "./admin/leader-move.js";
-export { type AcceptedMove, type MoveRequest, requestMove } from "./admin/replica-move.js";
+export { type AcceptedLeaderTransfer, validateLeaderTransfer } from "./admin/leader-move.js";
+export { type AcceptedReplicaMove, prepareReplicaMove, type ReplicaMoveRequest } from "./admin/replica-move.js";
 export { countRepeatedMoves, type RepeatedMoveCounts } from "./balance/balance-thrash.js";
-export { retiredCounts } from "./balance/retired-counts.js";
+export { countRetiredShardsByHost } from "./balance/retired-counts.js";
 export { type CapacityNotes, capacityNotes, hostCapacityWarnings } from "./capacity-notes.js";
-export { removalInMs } from "./dead-hosts.js";
+export { msUntilHostRemoval } from "./dead-hosts.js";
 export { DirtyShards } from "./dirty-shards.js";
 export { explainBrokenLinks, explainFailedTargetHosts, explainShard, explainSlowHosts } from "./explain.js";
 export {
@@ -19,24 +19,24 @@ export {
   forecastSpecChange,
   type SpecChangeForecast,
 } from "./forecast.js";
-export { NO_MEMORY, type PlanMemory } from "./memory.js";
-export { rulesProblem, usesPlannerModule } from "./placement/placement-rules.js";
+export { EMPTY_PLAN_MEMORY, type PlanMemory } from "./memory.js";
+export { findPlacementRulesProblem, usesPlannerModule } from "./placement/placement-rules.js";
 export { capacityWarning } from "./placement/resources.js";
 export { VoterSpreadTracker } from "./placement/spread.js";
-export { plan, planHostRecordUpdates, planIncrementally } from "./plan.js";
+export { planHostRecordUpdates, runPlanningPass, runPlanningPassInSteps } from "./plan.js";
 export { EXPORT_DIRECTORY_PATTERN, planRestore, type RestorePlan } from "./repair/restore.js";
 export { compareStateHashes, type ReplicaStateHash, type StateHashVerdict } from "./repair/state-verdict.js";
 export {
-  assessShardLossById,
+  assessQuorumLossById,
   hasMoreCompleteLog,
   type LostMember,
+  type QuorumLossAssessment,
   type RecoveryRefusal,
-  type ShardLoss,
-  type Survivor,
+  type SurvivingMember,
   silentMemberHosts,
 } from "./repair/survivors.js";
 export { findReplacementHosts } from "./replacement-hosts.js";
-export { countOversizedShards, firstShardCount, largeShardWarnings } from "./split/auto-shards.js";
+export { countOversizedShards, initialShardCount, largeShardWarnings } from "./split/auto-shards.js";
 export { explainGrowth, forecastGrowth, planRequestedSplit } from "./split/growth.js";
 export { findUnrecordedSplitParent } from "./split/unknown-split.js";
 export {
@@ -49,13 +49,13 @@ export {
   type ShardExplanationLine,
   type ShardHealth,
   type ShardStatus,
-  type WaitsForShard,
+  type ShardWaitReasons,
 } from "./types.js";
 
-import { shortageText } from "./wait-text.js";
+import { describeHostShortage } from "./wait-text.js";
 
-export { waitsText } from "./wait-text.js";
-export type { Wait } from "./waits.js";
+export { describeWaitReasons } from "./wait-text.js";
+export type { WaitReason } from "./waits.js";
 
 /** Chooses the hosts for the initial voters of a new shard, or returns the reason why there are not enough hosts. */
 export function placeNewShard(
@@ -64,8 +64,12 @@ export function placeNewShard(
   seed: number,
   acceptsAbsent = true,
 ): { readonly places: readonly ReplicaLocation[] } | { readonly reason: string } {
-  const placement = placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec, acceptsAbsent);
-  return "places" in placement ? placement : { reason: shortageText(placement) };
+  const placement = chooseInitialVoterHosts(
+    new PlanContext(view, view.detector.effectiveMs, seed),
+    spec,
+    acceptsAbsent,
+  );
+  return "places" in placement ? placement : { reason: describeHostShortage(placement) };
 }
 export { featureLevelNoteLines, hostFeatureLevelNote, maxFeatureLevelOfHosts } from "./host-levels.js";
-export { checkNotHalfReplaced } from "./repair/replacement.js";
+export { checkOperationCancelable } from "./repair/replacement.js";

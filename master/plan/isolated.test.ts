@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { explainShard, placeNewShard } from "./index.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 function isolate(world: World, ...hosts: readonly number[]): void {
   for (const i of hosts) world.host(i).isolatedMs = world.nowMs;
@@ -18,7 +18,7 @@ test("new shards are placed on hosts that their peers reach, and balancing moves
   assert.ok(world.whole);
   assert.deepEqual(world.violations, []);
   assert.deepEqual([world.host(6).replicas.size, world.host(7).replicas.size], [0, 0]);
-  const notDone = world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join("\n") ?? "";
+  const notDone = world.lastPlan?.notDone.map((r) => describeWaitReasons(r.waits)).join("\n") ?? "";
   assert.match(notDone, /host h6 gets no replicas: its peers cannot reach it: .*refused/);
   const placement = placeNewShard(world.view(), specOf({ voters: 7 }), 1);
   assert.match("reason" in placement ? placement.reason : "", /2 unreachable for their peers/);
@@ -45,7 +45,7 @@ test("a shard that cannot start, or lacks a member, because of such hosts says s
   world.run(2 * TIMING.disconnectedMs);
   const status = world.lastPlan?.shards.find((s) => s.shardId === 1);
   assert.match(
-    waitsText(status?.waits ?? []),
+    describeWaitReasons(status?.waits ?? []),
     new RegExp(`on ${first}: is running, but no leader can reach it \\(its peers cannot reach it`),
   );
 

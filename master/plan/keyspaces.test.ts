@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/sim/planner/planner-world.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 const SHARDS = 20;
 
@@ -52,7 +52,7 @@ test("while no host has the app, the plan says what the keyspace lacks", () => {
   const { notDone, actions } = world.step();
   assert.deepEqual(actions, []);
   assert.match(
-    waitsText(notDone[0]?.waits ?? []),
+    describeWaitReasons(notDone[0]?.waits ?? []),
     /^keyspace accounts lacks shards: 0 of 3 voters placed; .* without app accounts/,
   );
 });

@@ -4,29 +4,29 @@
  */
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { PlanContext } from "./context.js";
-import { placeShard } from "./placement/placement.js";
+import { chooseInitialVoterHosts } from "./placement/placement.js";
 import { buildCommitAction } from "./repair/host-requests.js";
 import type { PlannedAction } from "./types.js";
-import type { Wait } from "./waits.js";
+import type { WaitReason } from "./waits.js";
 
 /** The maximum number of shards that one planning pass creates. The next pass follows immediately. */
 const AT_ONCE = 64;
 
 interface Missing {
   readonly actions: readonly PlannedAction[];
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
 }
 
 /** Plans the creation of the shards that keyspaces still lack: one for each range of slots that has no shard yet. */
 export function* planMissingShards(ctx: PlanContext): SteppedComputation<Missing> {
   const actions: PlannedAction[] = [];
-  const waits: Wait[] = [];
+  const waits: WaitReason[] = [];
   if (!ctx.mayPlan) return { actions, waits };
   for (const { name, spec, ranges } of ctx.view.db.keyspaces.values()) {
     for (const { firstSlot, shardId } of ranges) {
       if (shardId !== 0) continue;
       if (actions.length === AT_ONCE) return { actions, waits };
-      const placement = placeShard(ctx, spec);
+      const placement = chooseInitialVoterHosts(ctx, spec);
       if ("waits" in placement) {
         waits.push({ kind: "missingShards", keyspace: name, shortage: placement });
         break;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { apart, counts, join, LONG_MS, many, quiet, settled } from "../../test/sim/planner/balance-kit.js";
 import { World } from "../../test/sim/planner/planner-world.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 test("with a limit of one snapshot transfer, balancing moves one replica at a time; without it, several", () => {
   for (const repairsMax of [1, 64]) {
@@ -32,7 +32,9 @@ test("the plan says how many repairs wait for which limit, and about how long al
     world.commit({ kind: "setLimits", limits: { ...world.state.limits, ...limits } });
     world.kill(1);
     const note = (): string =>
-      waitsText(world.lastPlan?.notDone.find(({ waits }) => /^\d+ repairs? wait/.test(waitsText(waits)))?.waits ?? []);
+      describeWaitReasons(
+        world.lastPlan?.notDone.find(({ waits }) => /^\d+ repairs? wait/.test(describeWaitReasons(waits)))?.waits ?? [],
+      );
     assert.ok(world.runUntil(() => note() !== "", LONG_MS));
     assert.ok(note().includes(`${named}; an estimate follows when the first repair has finished`), note());
     assert.ok(world.runUntil(() => note().includes("in about"), LONG_MS));

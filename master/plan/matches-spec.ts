@@ -12,7 +12,7 @@ import type { PlanContext } from "./context.js";
 import { isInSplit } from "./split/split-steps.js";
 
 /** True if the shard certainly needs no action. False only means that the planner's full rules must check it. */
-export function matchesSpec(ctx: PlanContext, shard: ShardRecord): boolean {
+export function shardNeedsNoAction(ctx: PlanContext, shard: ShardRecord): boolean {
   const { confirmed: m, spec } = shard;
   if (m === undefined || shard.tombstone || shard.operationId !== 0 || shard.failure !== undefined) return false;
   if (m.voters.size !== spec.voters || m.nonVotings.size !== spec.nonVotings) return false;

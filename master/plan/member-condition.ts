@@ -31,6 +31,6 @@ export type MemberCondition =
  * True if the member currently applies no entries or serves no requests. False for a member that is merely slow, and
  * for a member that still serves although its data is damaged.
  */
-export function makesNoProgress({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
+export function isNotApplyingOrServing({ trouble }: { readonly trouble?: ApplyTrouble | undefined }): boolean {
   return trouble !== undefined && trouble.kind !== "slow" && trouble.servesOn !== true;
 }

@@ -16,14 +16,14 @@ import type { Role } from "../../shared/types/membership.js";
 import { type Operation, type ShardRecord, stepTargetOf } from "../db/index.js";
 import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
-import { type MemberCondition, makesNoProgress } from "./member-condition.js";
-import type { ProgressRecord } from "./memory.js";
+import { isNotApplyingOrServing, type MemberCondition } from "./member-condition.js";
+import type { CatchUpProgress } from "./memory.js";
 import {
+  type CatchUpProblem,
   checkProgress,
   isMemberOrLeaderOverloaded,
-  keepProgress,
-  type ProgressProblem,
-  trackProgress,
+  retainCatchUpProgress,
+  trackCatchUpProgress,
 } from "./repair/progress.js";
 
 /** Why a member must leave its shard. The first reason that applies counts. */
@@ -55,8 +55,8 @@ export interface MemberFacts {
   /** Set if the member must leave the shard, although it may still run. */
   readonly eviction: EvictionReason | undefined;
   /** Set while a confirmed leader reports that the member is not caught up. */
-  readonly progress?: ProgressRecord | undefined;
-  readonly progressProblem?: ProgressProblem | undefined;
+  readonly progress?: CatchUpProgress | undefined;
+  readonly progressProblem?: CatchUpProblem | undefined;
   readonly match: number;
   /** The applied index in the member's last report. It may be outdated, because healthy replicas rarely report it. */
   readonly applied: number;
@@ -118,7 +118,7 @@ export function memberFacts(scope: MemberFactsInput, replicaId: ReplicaId, hostI
 }
 
 /** True if the member has a problem with applying entries, or must leave because it or its host is unhealthy. */
-export function isUnhealthy({ trouble, eviction }: MemberFacts): boolean {
+export function isMemberUnhealthy({ trouble, eviction }: MemberFacts): boolean {
   return trouble !== undefined || (eviction !== undefined && eviction !== "hostDraining");
 }
 
@@ -126,7 +126,7 @@ export function isUnhealthy({ trouble, eviction }: MemberFacts): boolean {
  * True if the member must leave because the shard cannot rely on its vote. This is false for a member that only has a
  * problem with applying entries, because that member still votes.
  */
-export function isUnreliable({ eviction }: MemberFacts): boolean {
+export function isMemberVoteUnreliable({ eviction }: MemberFacts): boolean {
   return eviction === "hostFailing" || eviction === "lagging";
 }
 
@@ -146,7 +146,7 @@ export function hasLostData({ lost, condition }: MemberFacts): boolean {
  */
 export function mayRemoveBeforeReplacement(member: MemberFacts): boolean {
   if (hasLostData(member)) return true;
-  return member.eviction !== undefined && member.trouble?.kind === "damaged" && makesNoProgress(member);
+  return member.eviction !== undefined && member.trouble?.kind === "damaged" && isNotApplyingOrServing(member);
 }
 
 // Step 1: the condition
@@ -243,7 +243,7 @@ function checkCatchUp(scope: MemberFactsInput, evidence: MemberEvidence, facts: 
   facts.restoring = isNonVoter && caughtUp && evidence.info?.pending === true && ctx.isLarge(shard.shardId);
   // A stalled voter (one that applies no entries) continues to acknowledge entries, so it stays live. A stalled
   // non-voting member does not count as live, because it must not be promoted.
-  const isUnfit = facts.restoring || (isNonVoter && makesNoProgress(facts));
+  const isUnfit = facts.restoring || (isNonVoter && isNotApplyingOrServing(facts));
   facts.live = facts.condition === "running" && caughtUp && !isUnfit;
 }
 
@@ -278,7 +278,7 @@ function trackCatchUp(
 ): void {
   const { replicaId, hostId, isNew, info, seenByLeader } = evidence;
   if (leader === undefined) {
-    keepProgress(ctx, shard.shardId, replicaId);
+    retainCatchUpProgress(ctx, shard.shardId, replicaId);
     return;
   }
   const isCatchingUp = isNew ? !facts.live : isLagging(evidence, facts) && seenByLeader !== undefined;
@@ -286,7 +286,7 @@ function trackCatchUp(
   const isUnheard = (seenByLeader?.silentMs ?? 0) > ctx.view.config.memberSilentMs;
   const isLoading = isNew ? facts.restoring : isUnheard || info?.pending === true;
   const follower = { shard, leader, replicaId, hostId, isLoading, step: isNew ? operation?.step : undefined };
-  facts.progress = trackProgress(ctx, follower);
+  facts.progress = trackCatchUpProgress(ctx, follower);
   facts.progressProblem = checkProgress(ctx, follower, facts.progress);
 }
 

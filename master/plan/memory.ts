@@ -10,11 +10,11 @@
  * affecting the real plan.
  */
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import type { ResourceName } from "./placement/resources.js";
-import { NO_WAITS, type Wait } from "./waits.js";
+import type { HostResourceName } from "./placement/resources.js";
+import { NO_WAITS, type WaitReason } from "./waits.js";
 
 /** Why the planner transfers a shard's leadership before it takes the next step. */
-export type StepTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
+export type StepLeaderTransferReason = "beforeRemoval" | "beforeCopy" | "otherSender" | "diverged";
 
 type ClusterTimer = "calm" | "loadUneven";
 type ClusterCooldown = "balanceRound" | "smallMoves" | "leaderRound" | "hotLeaderMoved" | "hotFollowerMoved";
@@ -26,10 +26,10 @@ type HostTimer =
   | "aboveSlowLimit"
   | "slow"
   | "fastAgain"
-  | `${ResourceName}Short`;
+  | `${HostResourceName}Short`;
 type HostCooldown = "unhealthyReplica";
 
-type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | StepTransferReason;
+type OperationTimer = "attempt" | "parked" | "promoting" | "firstSender" | StepLeaderTransferReason;
 type SplitTimer = "splitPreparing" | "splitAwaitsReaders" | "splitEnding";
 type ShardTimer = OperationTimer | SplitTimer | "queued" | "retryDelay" | "moduleRetryDelay" | "withoutData";
 type ShardCooldown = "leaderChosen";
@@ -66,9 +66,10 @@ interface Timestamp {
 }
 
 /**
- * The catch-up progress of a member that is behind. Only `trackProgress` in repair/progress.ts creates these records.
+ * The catch-up progress of a member that is behind. Only `trackCatchUpProgress` in repair/progress.ts creates these
+ * records.
  */
-export interface ProgressRecord {
+export interface CatchUpProgress {
   /** The measurement starts again when the leader's term changes, or when the operation is paused or resumed. */
   readonly term: number;
   readonly isSuspended: boolean;
@@ -105,7 +106,7 @@ type Timers<Name extends string> = { [N in Name]?: Timestamp };
 
 interface MemberMemory {
   readonly timers: Timers<MemberTimer>;
-  progress?: ProgressRecord;
+  progress?: CatchUpProgress;
 }
 
 interface ShardMemory {
@@ -166,7 +167,7 @@ export interface LeaderBalanceMemory {
    * Rounds are skipped while the inputs stay the same, unless the CPU load of the hosts has been uneven for `calmMs`.
    */
   readonly balancedAt: string | undefined;
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
 }
 
 /**
@@ -181,11 +182,11 @@ export interface PlanMemory {
   readonly brokenLinks: ReadonlyMap<string, BrokenLink>;
   readonly leaderBalance: LeaderBalanceMemory;
   /** Why the numbers of replicas are uneven. These reasons are shown until replica balancing runs again. */
-  readonly replicaWaits: readonly Wait[];
+  readonly replicaWaits: readonly WaitReason[];
 }
 
 /** The planner's memory before its first pass: no timers, no cooldowns. */
-export const NO_MEMORY: PlanMemory = {
+export const EMPTY_PLAN_MEMORY: PlanMemory = {
   cluster: {},
   hosts: new Map(),
   shards: new Map(),
@@ -243,7 +244,7 @@ export class ConditionTimers<Name extends string> {
 }
 
 /** Reads the memory of the last pass, and builds the memory for the next one. */
-export class PassMemory {
+export class PlanMemoryBuilder {
   readonly cluster: ConditionTimers<ClusterTimer>;
   leaderBalance: LeaderBalanceMemory;
   replicaWaits = NO_WAITS;
@@ -278,11 +279,11 @@ export class PassMemory {
     return new ConditionTimers(this.#nowMs, last?.timers, () => this.#member(shardId, replicaId).timers);
   }
 
-  lastProgress(shardId: ShardId, replicaId: ReplicaId): ProgressRecord | undefined {
+  lastProgress(shardId: ShardId, replicaId: ReplicaId): CatchUpProgress | undefined {
     return this.#last.shards.get(shardId)?.members?.get(replicaId)?.progress;
   }
 
-  setProgress(shardId: ShardId, replicaId: ReplicaId, progress: ProgressRecord): void {
+  setProgress(shardId: ShardId, replicaId: ReplicaId, progress: CatchUpProgress): void {
     this.#member(shardId, replicaId).progress = progress;
   }
 

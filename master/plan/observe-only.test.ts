@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { World } from "../../test/sim/planner/planner-world.js";
-import { type PlannedAction, plan } from "./index.js";
-import { waitsText } from "./wait-text.js";
+import { type PlannedAction, runPlanningPass } from "./index.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 function isRestart(action: PlannedAction): boolean {
   return action.kind === "request" && action.request.action.kind === "restart";
@@ -18,7 +18,7 @@ test("hosts get no requests, no operation opens; reports of hosts and leaders ar
   world.commit({ kind: "drainHosts", hostIds: ["h2"], draining: true, reason: "test", atMs: world.nowMs });
   const planWith = (observeOnly: string) => {
     const view = { ...world.view(), observeOnly };
-    return plan(view, view.detector.effectiveMs, 1);
+    return runPlanningPass(view, view.detector.effectiveMs, 1);
   };
   assert.ok(
     world.runUntil(() => planWith("").actions.some(isRestart), 60_000),
@@ -30,5 +30,5 @@ test("hosts get no requests, no operation opens; reports of hosts and leaders ar
   );
   for (const kind of ["registerHost", "confirmMembership", "observeReplicaIds"] as const) kinds.delete(kind);
   assert.deepEqual([...kinds], []);
-  assert.ok(notDone.some((reason) => waitsText(reason.waits) === "shard 0 was rebuilt"));
+  assert.ok(notDone.some((reason) => describeWaitReasons(reason.waits) === "shard 0 was rebuilt"));
 });

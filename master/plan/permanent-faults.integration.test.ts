@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { CONFIG, type WorldReplica } from "../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { stepTargetOf } from "../db/index.js";
-import { hostFaults } from "../views/host-notes.js";
+import { summarizeHostFaults } from "../views/host-notes.js";
 
 const D = TIMING.downMs;
 
@@ -104,10 +104,10 @@ for (const [name, fault, illMs, wellMs] of [
     const limitMs = fault === crash ? D : 1.5 * D;
     assert.ok(runWith(world, faults, limitMs, () => !holds(world, 1)) <= limitMs);
     assert.match(
-      hostFaults(world.view()).lines.join(),
+      summarizeHostFaults(world.view()).lines.join(),
       /^host h1: .*(crashed|was unreachable for its peers) \d+ times/,
     );
-    assert.doesNotMatch(hostFaults(world.view()).lines.join(), /times in a row/, "this is its first failure");
+    assert.doesNotMatch(summarizeHostFaults(world.view()).lines.join(), /times in a row/, "this is its first failure");
     assert.ok(runWith(world, faults, 2 * D, () => world.whole) <= 2 * D);
   });
 }
@@ -283,11 +283,11 @@ for (const [name, make] of Object.entries(BAD_COPIES)) {
     assert.ok(runWith(world, [target.fault], 6 * D, () => world.whole) <= 6 * D);
     assert.equal(holds(world, target.host()), false);
     assert.match(
-      hostFaults(world.view()).lines.join(),
+      summarizeHostFaults(world.view()).lines.join(),
       new RegExp(`host h${target.host()} is avoided, because a copy`),
     );
     world.run(4 * D);
-    assert.equal(hostFaults(world.view()).badTargets, 0);
+    assert.equal(summarizeHostFaults(world.view()).badTargets, 0);
   });
 
   test(`the only possible transfer is not given up although it ${name}`, () => {

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { STEP_MS, specOf, TIMING, World, WorldMaster } from "../../test/sim/planner/planner-world.js";
-import { explainShard, plan } from "./index.js";
-import { waitsText } from "./wait-text.js";
+import { explainShard, runPlanningPass } from "./index.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 const REPAIR_MS = 90_000;
 
@@ -206,7 +206,7 @@ test("an unplaceable shard states its reason and blocks no other", () => {
   assert.ok(world.isWhole(2));
   const status = world.lastPlan?.shards.find((s) => s.shardId === created.id);
   assert.equal(status?.health, "unplaceable");
-  assert.match(waitsText(status?.waits ?? []), /without app rare/);
+  assert.match(describeWaitReasons(status?.waits ?? []), /without app rare/);
 });
 
 test("V8: a shard without a quorum of data is listed and never touched", () => {
@@ -218,7 +218,7 @@ test("V8: a shard without a quorum of data is listed and never touched", () => {
   world.run(REPAIR_MS);
   assert.equal(world.commands.length, before);
   assert.equal(world.lastPlan?.shards[0]?.health, "quorumLost");
-  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /operator/);
+  assert.match(describeWaitReasons(world.lastPlan?.shards[0]?.waits ?? []), /operator/);
 });
 
 test("V7: after a failover in the middle of each step, the same operation continues", () => {
@@ -357,7 +357,10 @@ test("purity: the same view, time and seed give the same plan", () => {
   for (let i = 0; i < 80; i++) {
     world.step();
     const view = world.view();
-    assert.deepEqual(plan(view, view.detector.effectiveMs, 3), plan(view, view.detector.effectiveMs, 3));
+    assert.deepEqual(
+      runPlanningPass(view, view.detector.effectiveMs, 3),
+      runPlanningPass(view, view.detector.effectiveMs, 3),
+    );
   }
 });
 
@@ -382,7 +385,9 @@ test("a new leader that never heard some hosts restarts replicas on the others, 
   for (let i = 1; i <= 3; i++) world.start(i);
   world.step();
   assert.ok(
-    world.lastPlan?.shards.every(({ health, waits }) => health === "noLeader" && /waiting/.test(waitsText(waits))),
+    world.lastPlan?.shards.every(
+      ({ health, waits }) => health === "noLeader" && /waiting/.test(describeWaitReasons(waits)),
+    ),
   );
   assert.equal(world.lastPlan?.healthyShards, 0);
   const led = (): boolean => [...world.shards.values()].every((shard) => shard.leader !== 0);

@@ -23,32 +23,32 @@
 
 import { runAllSteps, type SteppedComputation } from "../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { type Command, isReplicaId, type MembershipToConfirm, openSplits } from "../db/index.js";
-import { transferRequestedLeaders } from "./admin/leader-move.js";
-import { followPlannerModule } from "./admin/planner-moves.js";
+import { isReplicaId, listOpenSplits, type MasterCommand, type MembershipToConfirm } from "../db/index.js";
+import { planRequestedLeaderTransfers } from "./admin/leader-move.js";
+import { planMovesFromPlannerModule } from "./admin/planner-moves.js";
 import { balanceLeaders } from "./balance/balance-leaders.js";
 import { balanceReplicas } from "./balance/balance-replicas.js";
 import { moveLeadersOffSlowHosts } from "./balance/leader-transfers.js";
 import { moveReplicasOffFullHosts } from "./balance/relief.js";
 import { PlanContext } from "./context.js";
-import { removeDeadHosts } from "./dead-hosts.js";
+import { planDeadHostRemovals } from "./dead-hosts.js";
 import { planHostRegistrations } from "./host-registration.js";
 import { planMissingShards } from "./keyspaces.js";
-import { NO_MEMORY } from "./memory.js";
-import { type Backlog, backlogWaits } from "./repair/backlog.js";
+import { EMPTY_PLAN_MEMORY } from "./memory.js";
+import { explainRepairBacklog, type RepairBacklog } from "./repair/backlog.js";
 import { buildCommitAction } from "./repair/host-requests.js";
 import { buildRepairQueue, openQueuedOperations, repairsMaxOf } from "./repair/repair-queue.js";
-import { ShardChecks } from "./shard-checks.js";
+import { ShardChecker } from "./shard-checks.js";
 import type { ShardCheckResult } from "./shard-rules.js";
-import { growKeyspaces } from "./split/growth.js";
-import type { Plan, PlannedAction, PlanView, ShardStatus, WaitsForShard } from "./types.js";
-import { createFindingNote, type ReliefObstacle, type Wait } from "./waits.js";
+import { planKeyspaceGrowth } from "./split/growth.js";
+import type { Plan, PlannedAction, PlanView, ShardStatus, ShardWaitReasons } from "./types.js";
+import { createFindingNote, type FullHostReliefObstacle, type WaitReason } from "./waits.js";
 
 const CONFIRM_BATCH = 64;
 
 /** Runs one planning pass: decides what the master should do now, and explains what it does not do. It is pure. */
-export function plan(view: PlanView, nowMs: number, seed: number): Plan {
-  return runAllSteps(planIncrementally(view, nowMs, seed));
+export function runPlanningPass(view: PlanView, nowMs: number, seed: number): Plan {
+  return runAllSteps(runPlanningPassInSteps(view, nowMs, seed));
 }
 
 /** Plans only the commands that record the hosts' reports about themselves. This function checks no shard. */
@@ -56,19 +56,22 @@ export function planHostRecordUpdates(view: PlanView): PlannedAction[] {
   return planHostRegistrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
 }
 
-/** Like `plan`, but as a generator that yields between small steps, so that the caller can let the event loop run. */
-export function* planIncrementally(view: PlanView, nowMs: number, seed: number): SteppedComputation<Plan> {
+/**
+ * Like `runPlanningPass`, but as a generator that yields between small steps, so that the caller can let the event loop
+ * run.
+ */
+export function* runPlanningPassInSteps(view: PlanView, nowMs: number, seed: number): SteppedComputation<Plan> {
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;
   if (!detector.connected) {
     const notDone = detector.reasons.map(ofPlanner);
     const counts = { healthyShards: 0, unhealthyShards: 0, unavailableShards: 0 };
-    const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: NO_MEMORY };
+    const nothing = { actions: [], shards: [], ...counts, open: undefined, memory: EMPTY_PLAN_MEMORY };
     return { ...nothing, notDone, coverage: { led: 0, shards: living } };
   }
   const ctx = new PlanContext(view, nowMs, seed);
-  const notDone: WaitsForShard[] = ctx.restraints.map(ofPlanner);
-  const checks = new ShardChecks(ctx);
+  const notDone: ShardWaitReasons[] = ctx.restraints.map(ofPlanner);
+  const checks = new ShardChecker(ctx);
   yield* checks.checkAll();
   const { passes, statuses, tombstones } = checks;
   // The following functions iterate over all hosts, so yield before each of them.
@@ -77,25 +80,25 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
   yield;
   const queue = buildRepairQueue(ctx, checks);
   const opened: PlannedAction[] = [];
-  const backlog: Backlog = { inAll: 0, perHost: 0 };
+  const backlog: RepairBacklog = { inAll: 0, perHost: 0 };
   // If hosts report replica ids above the id counter, open nothing until the counter has been raised. Otherwise an id
   // could be assigned twice.
   if (replicaIds(view).length === 0) {
     opened.push(...(yield* openQueuedOperations(ctx, checks, queue, backlog)));
-    notDone.push(...backlogWaits(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
-    for (const more of [yield* planMissingShards(ctx), growKeyspaces(ctx)]) {
+    notDone.push(...explainRepairBacklog(ctx, backlog, repairsMaxOf(view)).map(ofPlanner));
+    for (const more of [yield* planMissingShards(ctx), planKeyspaceGrowth(ctx)]) {
       opened.push(...more.actions);
       notDone.push(...more.waits.map(ofPlanner));
     }
   }
-  const requested = transferRequestedLeaders(ctx);
+  const requested = planRequestedLeaderTransfers(ctx);
   notDone.push(...requested.notDone);
   const leaving = ctx.mayPlan ? yield* moveLeadersOffSlowHosts(ctx) : [];
   yield;
   const { actions: relieving, unrelieved } = yield* moveReplicasOffFullHosts(ctx, backlog.inAll + backlog.perHost > 0);
   notDone.push(...hostNotes(ctx, unrelieved).map(ofPlanner));
   if (view.planner?.problem) notDone.push(ofPlanner({ kind: "moduleFailed", problem: view.planner.problem }));
-  const followed = replicaIds(view).length > 0 ? [] : yield* followPlannerModule(ctx, statuses);
+  const followed = replicaIds(view).length > 0 ? [] : yield* planMovesFromPlannerModule(ctx, statuses);
   const leaders = yield* balanceLeaders(ctx);
   // A repair delays balancing only while it is running, or is queued behind a concurrency limit. A repair that
   // finds no host, or that waits for its next attempt, cannot advance anyway.
@@ -118,7 +121,7 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
     ...followed,
     ...leaders.actions,
     ...moves,
-    ...removeDeadHosts(ctx),
+    ...planDeadHostRemovals(ctx),
   ];
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);
   return { actions: allowed, unrelieved, ...(yield* summarize(ctx, checks, notDone)) };
@@ -127,8 +130,8 @@ export function* planIncrementally(view: PlanView, nowMs: number, seed: number):
 /** Builds the plan's statuses, counts and memory at the end of a pass, and adds the shards' waits to `notDone`. */
 function* summarize(
   ctx: PlanContext,
-  checks: ShardChecks,
-  notDone: WaitsForShard[],
+  checks: ShardChecker,
+  notDone: ShardWaitReasons[],
 ): SteppedComputation<Omit<Plan, "actions">> {
   const { db } = ctx.view;
   const shards = yield* inOrder(checks.statuses, db.nextShardId);
@@ -145,11 +148,14 @@ function* summarize(
   return { notDone, shards, ...counts, open, waiting, coverage, memory: ctx.memory.finish() };
 }
 
-function ofPlanner(wait: Wait): WaitsForShard {
+function ofPlanner(wait: WaitReason): ShardWaitReasons {
   return { shardId: 0, waits: [wait] };
 }
 
-function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, readonly ReliefObstacle[]>): Wait[] {
+function hostNotes(
+  { slow, view }: PlanContext,
+  unrelieved: ReadonlyMap<HostId, readonly FullHostReliefObstacle[]>,
+): WaitReason[] {
   const isolated = [...view.detector.hosts.values()].filter(({ state }) => state === "Isolated");
   return [
     ...[...slow.hosts].map(([hostId, why]) =>
@@ -159,7 +165,7 @@ function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, 
       createFindingNote("isolatedHost", `host ${hostId} gets no replicas: ${reason}`),
     ),
     ...(slow.tooMany === "" ? [] : [createFindingNote("slowHost", slow.tooMany)]),
-    ...[...unrelieved].map(([hostId, obstacles]): Wait => ({ kind: "relief", hostId, obstacles })),
+    ...[...unrelieved].map(([hostId, obstacles]): WaitReason => ({ kind: "relief", hostId, obstacles })),
   ];
 }
 
@@ -169,7 +175,7 @@ function hostNotes({ slow, view }: PlanContext, unrelieved: ReadonlyMap<HostId, 
  */
 function isSplitting({ db }: PlanView, opened: readonly PlannedAction[]): boolean {
   const begins = opened.some((action) => action.kind === "commit" && action.command.kind === "beginSplit");
-  return begins || openSplits(db).some(({ splitId }) => db.operations.has(splitId));
+  return begins || listOpenSplits(db).some(({ splitId }) => db.operations.has(splitId));
 }
 
 const SORTED_AT_ONCE_MAX = 4_096;
@@ -213,7 +219,7 @@ function confirms(ctx: PlanContext, passes: readonly ShardCheckResult[]): Planne
   const actions: PlannedAction[] = [];
   for (let at = 0; at < entries.length; at += CONFIRM_BATCH) {
     const batch = entries.slice(at, at + CONFIRM_BATCH);
-    const command: Command = { kind: "confirmMembership", entries: batch, atMs: ctx.view.wallClockMs };
+    const command: MasterCommand = { kind: "confirmMembership", entries: batch, atMs: ctx.view.wallClockMs };
     actions.push(buildCommitAction(batch[0]?.shardId ?? 0, command, "leaders report a newer membership"));
   }
   return actions;

@@ -3,18 +3,18 @@ import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
-import { explainShard, type PlannedAction, type PlanView, plan } from "./index.js";
+import { explainShard, type PlannedAction, type PlanView, runPlanningPass } from "./index.js";
 import type { MemberFacts } from "./member-facts.js";
 import { checkQuorumForStep, type MembershipStep } from "./repair/quorum-guard.js";
 import { type ShardFacts, shardFacts } from "./shard-facts.js";
-import { waitsText } from "./wait-text.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 function opens(actions: readonly PlannedAction[]): PlannedAction[] {
   return actions.filter((a) => a.kind === "commit" && a.command.kind === "openOperation");
 }
 
 function planned(view: PlanView): readonly PlannedAction[] {
-  return plan(view, view.detector.effectiveMs, 1).actions;
+  return runPlanningPass(view, view.detector.effectiveMs, 1).actions;
 }
 
 /** Host numbers of the voters of shard 1, and of all other hosts. */
@@ -93,7 +93,7 @@ test("M1: the guard allows a step exactly if live voters are a quorum before and
 
 function guardText(...args: Parameters<typeof checkQuorumForStep>): string {
   const wait = checkQuorumForStep(...args);
-  return wait === undefined ? "" : waitsText([wait]);
+  return wait === undefined ? "" : describeWaitReasons([wait]);
 }
 
 test("M4: the guard never promotes a member that is not live and caught up, nor a voter", () => {
@@ -288,8 +288,8 @@ test("repair limits: the number of operations is bounded, the others wait with a
   for (let i = 0; i < 160; i++) {
     world.step();
     most = Math.max(most, world.state.operations.size);
-    waited ||= waitsText(
-      world.lastPlan?.notDone.find((r) => /repairs are in progress/.test(waitsText(r.waits)))?.waits ?? [],
+    waited ||= describeWaitReasons(
+      world.lastPlan?.notDone.find((r) => /repairs are in progress/.test(describeWaitReasons(r.waits)))?.waits ?? [],
     );
   }
   assert.equal(most, 2);
@@ -336,7 +336,7 @@ test("explain: for a shard without a quorum, shows what its last replica waits f
   world.run(20_000);
   const why = /on h1: is running, but no leader can reach it \(waits for votes of replica 2\)/;
   assert.match(explainShard(world.view(), world.view().detector.effectiveMs, 1).join("\n"), why);
-  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), why);
+  assert.match(describeWaitReasons(world.lastPlan?.shards[0]?.waits ?? []), why);
 });
 
 test("explain: every line of a shard in trouble names the problem and its reason", () => {

@@ -14,10 +14,10 @@ import { type Membership, quorumSize } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
 import type { PlanContext } from "./context.js";
 import { TombstoneCollector } from "./deleted-shards.js";
-import { matchesSpec } from "./matches-spec.js";
+import { shardNeedsNoAction } from "./matches-spec.js";
 import { applyShardRules, type ShardCheckResult } from "./shard-rules.js";
 import type { PlanView, RepairQueueEntry, ShardStatus, WaitingShard } from "./types.js";
-import type { Wait } from "./waits.js";
+import type { WaitReason } from "./waits.js";
 
 /**
  * If at most this many shards are waiting, every pass checks all of them. That is cheap, and their timeouts then fire
@@ -31,13 +31,13 @@ const ALWAYS_CHECKED_MAX = 64;
  */
 const RECHECKS_MAX = 128;
 /**
- * Each of these kinds of `Wait` means that a shard has hit a per-pass limit. Every pass resets these limits. Such a
- * shard is not skipped, because the next pass may already have capacity for it.
+ * Each of these kinds of `WaitReason` means that a shard has hit a per-pass limit. Every pass resets these limits. Such
+ * a shard is not skipped, because the next pass may already have capacity for it.
  */
-const PASS_LIMITS: ReadonlySet<Wait["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
+const PASS_LIMITS: ReadonlySet<WaitReason["kind"]> = new Set(["restartLimit", "transferLimit", "requestLimit"]);
 
 /** Checks the shards of one planning pass, and collects their statuses and the actions that they need. */
-export class ShardChecks {
+export class ShardChecker {
   readonly tombstones: TombstoneCollector;
   /** The checked shards that need an action. */
   readonly passes: ShardCheckResult[] = [];
@@ -114,7 +114,7 @@ export class ShardChecks {
   #check(shard: ShardRecord): ShardCheckResult | undefined {
     const ctx = this.#ctx;
     const { shardId, tombstone } = shard;
-    if (matchesSpec(ctx, shard)) return undefined;
+    if (shardNeedsNoAction(ctx, shard)) return undefined;
     this.tombstones.see(shard);
     const pass = applyShardRules(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") this.unhealthy += 1;

@@ -11,7 +11,7 @@ import type { LeaderClaim } from "../detect/index.js";
 import type { PlanContext } from "./context.js";
 import { type MemberFacts, memberFacts } from "./member-facts.js";
 import { matchNonVoterSlots, type NonVoterSlots } from "./placement/non-voter-slots.js";
-import { type ShardVerdict, verdictOf } from "./verdict.js";
+import { assessShard, type ShardAssessment } from "./verdict.js";
 
 /** What the planner has derived about one shard in this pass, from its record and the hosts' reports. */
 export interface ShardFacts {
@@ -42,7 +42,7 @@ export interface ShardFacts {
   readonly quorum: number;
   /** Number of live voters and witnesses minus the quorum. */
   readonly margin: number;
-  readonly verdict: ShardVerdict;
+  readonly verdict: ShardAssessment;
 }
 
 /**
@@ -80,7 +80,7 @@ export function shardFacts(ctx: PlanContext, shard: ShardRecord, membership: Mem
     nonVoterSlots: matchNonVoterSlots(ctx, shard, membership),
     quorum,
     margin: members.filter((m) => m.live && m.role !== "nonVoting").length - quorum,
-    verdict: verdictOf(ctx, { shard, leader, members, quorum }),
+    verdict: assessShard(ctx, { shard, leader, members, quorum }),
   };
 }
 

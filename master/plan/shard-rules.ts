@@ -11,22 +11,22 @@ import { isRestoring, type MembershipToConfirm, type Operation, type ShardRecord
 import { planLeaderEvacuation } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type HousekeepingResult, NO_HOUSEKEEPING, planReplicaRestarts, planZombieRemovals } from "./housekeeping.js";
-import { filterText, labelOf, matchesHostFilters } from "./placement/placement-rules.js";
+import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement/placement-rules.js";
 import { transferFromCutOffLeader } from "./repair/cut-off-leaders.js";
-import { lagText, recordBrokenLinks } from "./repair/lagging.js";
-import { IDLE_OUTCOME, type OperationOutcome, type WantedOperation } from "./repair/operation-outcome.js";
+import { describeNewMemberLag, recordBrokenLinks } from "./repair/lagging.js";
+import { IDLE_OPERATION_RESULT, type OperationPassResult, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
 import { stopQuarantinedReplicas } from "./repair/quarantine.js";
 import { decideRepair, removeLeftoverNonVoter } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
-import { continueCreate } from "./repair/shard-creation.js";
-import { continueRecover } from "./repair/shard-recovery.js";
+import { continueShardCreation } from "./repair/shard-creation.js";
+import { continueShardRecovery } from "./repair/shard-recovery.js";
 import { describeApplyTroubles, isLeaderStalled, replacementGraceWaits } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-facts.js";
 import { continueSplit } from "./split/split-steps.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
-import { hasLeader, type ShardVerdict } from "./verdict.js";
-import { createFindingNote, NO_WAITS, type Wait } from "./waits.js";
+import { hasKnownOrPresumedLeader, type ShardAssessment } from "./verdict.js";
+import { createFindingNote, NO_WAITS, type WaitReason } from "./waits.js";
 
 /** The result of applying all rules to one shard in a planning pass: its status, and the actions that it needs. */
 export interface ShardCheckResult {
@@ -49,14 +49,14 @@ export interface ShardCheckResult {
 // Every shard passes through this code, so speed matters, and so does the order of keys in object literals. In Node 20,
 // adding a key after a spread takes microseconds, whereas adding it before the spread, or replacing an existing key,
 // costs next to nothing.
-interface Step extends OperationOutcome {
+interface Step extends OperationPassResult {
   readonly wantedOperation: WantedOperation | undefined;
 }
 
-const IDLE: Step = { ...IDLE_OUTCOME, wantedOperation: undefined };
+const IDLE: Step = { ...IDLE_OPERATION_RESULT, wantedOperation: undefined };
 const CONFIRM_FIRST = idle({ kind: "recordingMembers" });
 
-function idle(wait: Wait): Step {
+function idle(wait: WaitReason): Step {
   return { ...IDLE, waiting: [wait] };
 }
 
@@ -98,7 +98,7 @@ function passMembers(ctx: PlanContext, shard: ShardRecord): ShardCheckResult {
   const waits = stalls.map((line) => createFindingNote("trouble", line));
   waits.push(...replacementGraceWaits(ctx, facts), ...step.waiting);
   for (const { waiting } of rest) waits.push(...waiting);
-  const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : lagText(ctx, facts)];
+  const [refusal, lag] = [facts?.verdict.refusal ?? "", facts === undefined ? "" : describeNewMemberLag(ctx, facts)];
   if (refusal !== "") waits.push(createFindingNote("refusal", `it refuses writes: ${refusal}`));
   if (lag !== "") waits.push(createFindingNote("lag", lag));
   waits.push(...notLive(facts), ...findViolatedRules(ctx, facts));
@@ -150,7 +150,7 @@ function passUnreported(
   shard: ShardRecord,
   { actions, doing, waiting }: HousekeepingResult,
 ): ShardCheckResult {
-  const isLed = hasLeader(ctx, shard);
+  const isLed = hasKnownOrPresumedLeader(ctx, shard);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health: isLed ? "degraded" : "noLeader",
@@ -196,7 +196,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   const operation = ctx.view.db.operations.get(shard.operationId);
   if (operation?.kind === "split") return IDLE;
   if (operation?.kind === "recover" && facts !== undefined) {
-    return { wantedOperation: undefined, ...continueRecover(ctx, facts, operation) };
+    return { wantedOperation: undefined, ...continueShardRecovery(ctx, facts, operation) };
   }
   if (operation !== undefined && facts !== undefined && isRestore(operation)) {
     return { wantedOperation: undefined, ...continueRestore(ctx, facts, operation) };
@@ -206,7 +206,8 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
     const doing = operation === undefined ? "" : `operation ${operation.operationId} ${operation.kind} is paused`;
     return { actions: [], doing, waiting: ctx.mayPlan && hold ? [hold] : ctx.restraints, wantedOperation: undefined };
   }
-  if (operation?.kind === "create") return { wantedOperation: undefined, ...continueCreate(ctx, shard, operation) };
+  if (operation?.kind === "create")
+    return { wantedOperation: undefined, ...continueShardCreation(ctx, shard, operation) };
   if (facts === undefined && isRestoring(shard)) return idle({ kind: "awaitsRestore" });
   if (facts === undefined) return idle({ kind: "noLeader", at: "creation" });
   if (facts.inconsistent !== "") return idle({ kind: "inconsistent", evidence: facts.inconsistent });
@@ -244,7 +245,7 @@ function isRecordingMove(facts: ShardFacts | undefined): facts is ShardFacts & {
   return facts?.toConfirm !== undefined && facts.operation?.kind === "move";
 }
 
-function leaderWait({ quorum, awaitedHostId }: ShardVerdict): Wait {
+function leaderWait({ quorum, awaitedHostId }: ShardAssessment): WaitReason {
   if (quorum === "lost") return { kind: "quorumLost" };
   if (awaitedHostId === undefined) return { kind: "noLeader", at: "membership" };
   return { kind: "leaderReport", hostId: awaitedHostId };
@@ -277,7 +278,7 @@ function healthOf(facts: ShardFacts | undefined, step: Step): ShardHealth {
  * Returns the current violations of the placement rules. If the planner cannot fix a violation, the shard's status is
  * the only place that shows the violation.
  */
-function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
+function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): readonly WaitReason[] {
   if (facts === undefined || facts.shard.spec.placement.length === 0) return NO_WAITS;
   const { voters, vary, leader } = ctx.rules(facts.shard.spec);
   const texts: string[] = [];
@@ -285,9 +286,10 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
   for (const { replicaId, hostId } of facts.voters) {
     const host = ctx.view.db.hosts.get(hostId);
     if (host === undefined) continue;
-    if (!matchesHostFilters(host, voters)) texts.push(`voter ${replicaId} is on a host without ${filterText(voters)}`);
+    if (!matchesHostFilters(host, voters))
+      texts.push(`voter ${replicaId} is on a host without ${formatHostFilters(voters)}`);
     for (const { key } of vary) {
-      const value = labelOf(host, key);
+      const value = hostLabelValue(host, key);
       const where = value === undefined ? `hosts without ${key}` : `${key}=${value}`;
       const other = seen.get(where);
       if (other === undefined) seen.set(where, replicaId);
@@ -296,18 +298,18 @@ function findViolatedRules(ctx: PlanContext, facts: ShardFacts | undefined): rea
   }
   const leads = ctx.view.db.hosts.get(facts.leader?.hostId ?? "");
   if (leader !== undefined && leads !== undefined && !matchesHostFilters(leads, leader)) {
-    texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${filterText(leader)}`);
+    texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${formatHostFilters(leader)}`);
   }
   return texts.map((text) => createFindingNote("rule", `rule violated: ${text}`));
 }
 
 /**
- * Returns a `Wait` (an explanation for the status) for each member that is not live and is not being replaced. Only the
- * shard's status shows these members.
+ * Returns a `WaitReason` (an explanation for the status) for each member that is not live and is not being replaced.
+ * Only the shard's status shows these members.
  */
-function notLive(facts: ShardFacts | undefined): readonly Wait[] {
+function notLive(facts: ShardFacts | undefined): readonly WaitReason[] {
   if (facts === undefined) return NO_WAITS;
-  const waits: Wait[] = [];
+  const waits: WaitReason[] = [];
   for (const m of facts.members) {
     if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // A member is "unconfirmed" if its host reports it as running, but no leader confirms that. Until a membership

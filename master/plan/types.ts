@@ -4,15 +4,15 @@ import { LIMITS } from "../../shared/limits.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { ShardPlacement } from "../../shared/types/placement.js";
-import type { Command, MasterView } from "../db/index.js";
-import type { DetectorView, DetectTiming, ReportView } from "../detect/index.js";
+import type { MasterCommand, MasterView } from "../db/index.js";
+import type { DetectorTiming, DetectorView, ReportView } from "../detect/index.js";
 import type { PlanMemory } from "./memory.js";
-import type { ResourceName } from "./placement/resources.js";
-import type { ReliefObstacle, Wait } from "./waits.js";
+import type { HostResourceName } from "./placement/resources.js";
+import type { FullHostReliefObstacle, WaitReason } from "./waits.js";
 
 /** Durations and limits of repair and balancing. */
 export interface PlanConfig {
-  readonly timing: DetectTiming;
+  readonly timing: DetectorTiming;
   /** A replica is caught up if its match index is within this many entries of the leader's commit index. */
   readonly catchUpEntries: number;
   /** A member is not live if its leader has not heard from it for longer than this. */
@@ -61,7 +61,7 @@ export interface PlanConfig {
 const PROGRESS_MS_MIN = 10_000;
 
 /** Builds the planner's durations and limits. Most durations follow from the timing of the failure detector. */
-export function derivePlanConfig(timing: DetectTiming): PlanConfig {
+export function derivePlanConfig(timing: DetectorTiming): PlanConfig {
   return {
     timing,
     catchUpEntries: 1_000,
@@ -153,7 +153,7 @@ export interface PlanView {
 /** One thing that the planner wants done: a command for shard 0, or a request to a host. */
 export type PlannedAction =
   /** A command to propose to shard 0. */
-  | { readonly kind: "commit"; readonly shardId: ShardId; readonly command: Command; readonly reason: string }
+  | { readonly kind: "commit"; readonly shardId: ShardId; readonly command: MasterCommand; readonly reason: string }
   /** A request to send to a host, possibly again. `request.requestId` makes it idempotent. */
   | {
       readonly kind: "request";
@@ -204,10 +204,10 @@ export interface ShardStatus {
   /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
   /** The reasons why the planner does not take steps that may be wanted, with explanatory notes (findings). */
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
   /** One line for each replica that is stalled, slow or stuck. They are part of `waits`, too. */
   readonly troubles?: readonly string[];
-  /** Why the shard refuses writes (see `ShardVerdict.refusal`). It is part of `waits`, too. */
+  /** Why the shard refuses writes (see `ShardAssessment.refusal`). It is part of `waits`, too. */
   readonly refusal?: string;
   /** Describes a new member that is not catching up with the log; otherwise empty. It is part of `waits`, too. */
   readonly lag?: string;
@@ -217,7 +217,7 @@ export interface ShardStatus {
    * Set if the shard needs another replica, but the hosts that could take the replica lack resources. Lists those
    * resources.
    */
-  readonly lacks?: readonly ResourceName[];
+  readonly lacks?: readonly HostResourceName[];
 }
 
 /**
@@ -241,9 +241,9 @@ export interface WaitingShard {
 }
 
 /** Why an action is not taken. A `shardId` of 0 means that the waits concern the whole deployment. */
-export interface WaitsForShard {
+export interface ShardWaitReasons {
   readonly shardId: ShardId;
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
 }
 
 /** A line about a shard in the answer to an admin request. */
@@ -255,7 +255,7 @@ export interface ShardExplanationLine {
 /** The result of one planning pass: the actions to carry out, the reasons for waiting, and the status of the shards. */
 export interface Plan {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly WaitsForShard[];
+  readonly notDone: readonly ShardWaitReasons[];
   /** All shards that are not healthy. */
   readonly shards: readonly ShardStatus[];
   readonly healthyShards: number;
@@ -281,5 +281,5 @@ export interface Plan {
   readonly coverage: { readonly led: number; readonly shards: number };
   readonly memory: PlanMemory;
   /** The nearly full hosts from which no replica can be moved away, each with the reasons. */
-  readonly unrelieved?: ReadonlyMap<HostId, readonly ReliefObstacle[]>;
+  readonly unrelieved?: ReadonlyMap<HostId, readonly FullHostReliefObstacle[]>;
 }

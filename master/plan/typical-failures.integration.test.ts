@@ -4,10 +4,10 @@ import { test } from "node:test";
 import type { HostRequest } from "../../shared/types/control.js";
 import { CONFIG } from "../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../test/sim/planner/planner-world.js";
-import { deriveTiming } from "../detect/index.js";
-import { EventDetector } from "../loop/event-detector.js";
-import { derivePlanConfig, explainShard, plan } from "./index.js";
-import { waitsText } from "./wait-text.js";
+import { deriveDetectorTiming } from "../detect/index.js";
+import { ChangeEventDetector } from "../loop/event-detector.js";
+import { derivePlanConfig, explainShard, runPlanningPass } from "./index.js";
+import { describeWaitReasons } from "./wait-text.js";
 
 const LONG_MS = 240_000;
 const MINUTE_MS = 60_000;
@@ -59,9 +59,9 @@ test("NATS is down for 10 minutes: zero repairs, then and afterwards", () => {
 
 test("half of the hosts vanish: observe only, with an alarm; they return: everything is as before", () => {
   const world = ready(6, 6);
-  const news = new EventDetector();
+  const news = new ChangeEventDetector();
   const reported = (): string[] =>
-    news.of(world.view(), plan(world.view(), world.view().detector.effectiveMs, 1)).flatMap((c) => {
+    news.of(world.view(), runPlanningPass(world.view(), world.view().detector.effectiveMs, 1)).flatMap((c) => {
       return c.kind === "appendEvent" ? [`${c.severity} ${c.event}`] : [];
     });
   assert.deepEqual(reported(), []);
@@ -114,7 +114,7 @@ test("1 of 3 hosts lost: there is no replacement, which is reported, and nothing
   assert.deepEqual(opened(world, from), []);
   for (const { health, waits } of world.lastPlan?.shards ?? []) {
     assert.equal(health, "unplaceable");
-    assert.match(waitsText(waits), /no host may take a replica: 3 already hold a replica or its data/);
+    assert.match(describeWaitReasons(waits), /no host may take a replica: 3 already hold a replica or its data/);
   }
   const { length } = world.commands;
   world.run(5 * MINUTE_MS);
@@ -131,7 +131,10 @@ test("a whole zone is lost and returns: nothing moves during the hold, whose len
   const from = world.commands.length;
   for (const i of [3, 6, 9]) world.kill(i);
   world.run(TIMING.zoneHoldMs - 5_000);
-  assert.match(waitsText(world.view().detector.reasons), /zone z0 is down: nothing there is replaced for \d+ s more/);
+  assert.match(
+    describeWaitReasons(world.view().detector.reasons),
+    /zone z0 is down: nothing there is replaced for \d+ s more/,
+  );
   for (const i of [3, 6, 9]) world.start(i);
   assert.ok(world.runUntil(() => world.whole, LONG_MS));
   assert.deepEqual(opened(world, from), []);
@@ -191,7 +194,7 @@ test("the leading master stalls for 30 s: its outdated plan is refused, and noth
 });
 
 test("leadership moves every 2 minutes: a dead host is still repaired within Down and a minute (default times)", () => {
-  const config = derivePlanConfig(deriveTiming());
+  const config = derivePlanConfig(deriveDetectorTiming());
   const { downMs, warmUpCapMs } = config.timing;
   const world = World.ready(4, many(2), undefined, config);
   world.run(warmUpCapMs);

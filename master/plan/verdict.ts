@@ -27,22 +27,22 @@ const NO_REFUSALS = /^0\.[0-6](\.|$)/;
 /**
  * Whether a leader or a quorum is shown by current reports, is presumed to exist despite missing reports, or is lost.
  */
-export type Certainty = "confirmed" | "presumed" | "lost";
+export type EvidenceLevel = "confirmed" | "presumed" | "lost";
 
 /**
  * The assessment of a shard: whether it has a leader and a quorum, whether it accepts writes, and whether its voters
  * are well spread over labels such as `zone`.
  */
-export interface ShardVerdict {
+export interface ShardAssessment {
   /**
    * The leader is "confirmed" if a current report shows it, and the leader's membership is the one that the masters
    * have recorded (`ShardRecord.confirmed`). Only a confirmed leader is asked to make a change.
    */
-  readonly leader: Certainty;
+  readonly leader: EvidenceLevel;
   /** The host of a presumed leader whose own report is missing. */
   readonly awaitedHostId: HostId | undefined;
   /** The quorum is "confirmed" if current reports show enough members as running or restartable. */
-  readonly quorum: Certainty;
+  readonly quorum: EvidenceLevel;
   /**
    * Why the shard refuses writes for lack of disk space or memory. Empty if it accepts writes, or has lost its leader.
    */
@@ -71,7 +71,7 @@ interface Evidence {
 }
 
 /** Assesses a shard's leader and quorum, whether it accepts writes, and whether its voters are well spread. */
-export function verdictOf(ctx: PlanContext, evidence: Evidence): ShardVerdict {
+export function assessShard(ctx: PlanContext, evidence: Evidence): ShardAssessment {
   const { shard, leader } = evidence;
   const awaitedHostId = leader === undefined ? unheardLeader(ctx, shard) : undefined;
   const isLed = leader !== undefined || awaitedHostId !== undefined;
@@ -139,7 +139,7 @@ function guessedRefusal(
  * host that shows it (`unheardLeader`). This check is cheaper than assessing the shard's quorum, writes and spread as
  * well.
  */
-export function hasLeader(ctx: PlanContext, shard: ShardRecord): boolean {
+export function hasKnownOrPresumedLeader(ctx: PlanContext, shard: ShardRecord): boolean {
   return (ctx.current.leaderOf(shard.shardId) ?? unheardLeader(ctx, shard)) !== undefined;
 }
 
@@ -240,7 +240,7 @@ function mayVote(m: Member): boolean {
  * Returns whether the shard's quorum is confirmed, presumed or lost. A presumed quorum also counts members whose
  * reports are merely missing, and members whose hosts are being probed or have answered a probe.
  */
-function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): Certainty {
+function quorumOf(ctx: PlanContext, { leader, shard, members, quorum }: Evidence, isLed: boolean): EvidenceLevel {
   const voting = members.filter(({ role }) => role !== "nonVoting");
   if (voting.filter(mayVote).length >= quorum) return "confirmed";
   if (voting.some((member) => member.role === "voter" && isFollowedByReportingVoter(ctx, shard, member)))

@@ -5,16 +5,16 @@
  */
 
 import { pluralize } from "../../shared/text/count.js";
-import { durationText, spanText } from "../../shared/text/duration.js";
+import { exactDurationText, roundedDurationText } from "../../shared/text/duration.js";
 import { transferProgressText, transferTimeLeftMs } from "../../shared/text/size-text.js";
-import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
+import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { capacityShortageText } from "./placement/capacity.js";
 import { SPLIT_PAUSE_MS_MAX, secondsText } from "./split/pause.js";
 import type {
   AwaitedSplitStep,
-  BalanceObstacle,
   BlockedPlannerModuleStep,
+  FullHostReliefObstacle,
   HostObstacle,
   HostShortage,
   InitialMemberState,
@@ -23,11 +23,11 @@ import type {
   LeaderTransferObstacle,
   MoveObstacle,
   QuorumGuardObstacle,
-  ReliefObstacle,
   ReplicaBalanceObstacle,
+  ReplicaBalancePauseReason,
   SplitObstacle,
   UnknownSplitState,
-  Wait,
+  WaitReason,
   ZombieKeptReason,
 } from "./waits.js";
 
@@ -45,22 +45,22 @@ function renderer<T extends { readonly kind: string }>(texts: Texts<T>): (value:
 }
 
 /** Returns one string that describes the reasons why the planner waits, separated by semicolons. */
-export function waitsText(waits: readonly Wait[]): string {
+export function describeWaitReasons(waits: readonly WaitReason[]): string {
   // If a replica is receiving its data, leave out the wait which says that it lags. Such a replica always lags, and the
   // wait about the transfer already says by how much.
   const copiedId = waits.find((wait) => wait.kind === "copy")?.replicaId;
-  const isImplied = (wait: Wait): boolean =>
+  const isImplied = (wait: WaitReason): boolean =>
     wait.kind === "memberNotLive" &&
     wait.replicaId === copiedId &&
     wait.condition === "running" &&
     wait.evidence === "";
   return waits
     .filter((wait) => !isImplied(wait))
-    .map(waitText)
+    .map(describeWaitReason)
     .join("; ");
 }
 
-const WAITS: Texts<Wait> = {
+const WAITS: Texts<WaitReason> = {
   standby: "this master is not the leader",
   deaf: ({ cause }) =>
     cause === "link" ? "disconnected from the message bus" : "this master's test messages do not return over the bus",
@@ -87,11 +87,11 @@ const WAITS: Texts<Wait> = {
         : `at the recent pace all are done in about ${roughly(leftMs)}`;
     return `${pluralize(count, "repair waits", "repairs wait")} for ${what}; ${time}`;
   },
-  missingShards: ({ keyspace, shortage }) => `keyspace ${keyspace} lacks shards: ${shortageText(shortage)}`,
+  missingShards: ({ keyspace, shortage }) => `keyspace ${keyspace} lacks shards: ${describeHostShortage(shortage)}`,
   growth: ({ keyspace, reason, obstacle }) =>
     `keyspace ${keyspace} is not split although ${reason}: ${splitObstacleText(obstacle)}`,
   relief: ({ hostId, obstacles }) =>
-    `host ${hostId} is low on disk space or heap, and keeps its replicas: ${reliefObstaclesText(obstacles)}`,
+    `host ${hostId} is low on disk space or heap, and keeps its replicas: ${fullHostReliefObstaclesText(obstacles)}`,
   balancing: ({ obstacle }) => balanceText(obstacle),
   unevenLeaders: ({ shards, most, fewest, obstacles }) => {
     const counts = `${most.hostId} leads ${most.count}, ${fewest.hostId} leads ${fewest.count}`;
@@ -126,7 +126,7 @@ const WAITS: Texts<Wait> = {
     const why = evidence === "" ? "" : ` (${evidence})`;
     return `replica ${replicaId} on ${hostId}: ${role === "witness" ? "witness " : ""}${text}${why}`;
   },
-  troubleGrace: ({ graceMs }) => `it is replaced if that lasts ${durationText(graceMs)}`,
+  troubleGrace: ({ graceMs }) => `it is replaced if that lasts ${exactDurationText(graceMs)}`,
   stalledRestart: ({ replicaId, hostId, state }) => {
     if (typeof state === "object") return `it is restarted after replica ${state.after}`;
     if (state === "requested") return `restarting replica ${replicaId} on ${hostId} instead`;
@@ -185,10 +185,10 @@ const WAITS: Texts<Wait> = {
   finding: ({ text }) => text,
 };
 
-/** Every value that the `kind` of a `Wait` can have. */
+/** Every value that the `kind` of a `WaitReason` can have. */
 export const WAIT_KINDS: readonly string[] = Object.keys(WAITS);
 /** Returns the sentence that describes one reason why the planner waits. */
-export const waitText = renderer(WAITS);
+export const describeWaitReason = renderer(WAITS);
 
 const NO_LEADER = {
   creation: "no leader has reported its membership yet",
@@ -228,12 +228,12 @@ function lagText(match: number): string {
 }
 
 function roughly(ms: number): string {
-  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
+  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : roundedDurationText(ms);
 }
 
 /** Describes how many of a new shard's voters have a host, and why no host was found for the other voters. */
-export function shortageText({ placed, voters, waits }: HostShortage): string {
-  return `${placed} of ${pluralize(voters, "voter")} placed; ${waitsText(waits)}`;
+export function describeHostShortage({ placed, voters, waits }: HostShortage): string {
+  return `${placed} of ${pluralize(voters, "voter")} placed; ${describeWaitReasons(waits)}`;
 }
 
 /** Describes why hosts cannot take a replica. Each text follows a host count ("3 not admitted") or "HOST is". */
@@ -311,7 +311,7 @@ const REPAIRS_FIRST = "repairs come first";
 const MOVE_LIMIT = "the limit of concurrent moves is reached";
 const WINDOW = "balancing waits for its window";
 
-const balanceText = renderer<BalanceObstacle>({
+const balanceText = renderer<ReplicaBalancePauseReason>({
   repairs: `balancing waits: ${REPAIRS_FIRST}`,
   window: WINDOW,
   hostsFailing: "balancing waits: many hosts keep failing",
@@ -354,14 +354,14 @@ const REPLICA_BALANCE_TEXTS: Readonly<Record<ReplicaBalanceObstacle, string>> = 
 };
 
 /** Describes why no replica is moved away from a nearly full host. */
-export function reliefObstaclesText(obstacles: readonly ReliefObstacle[]): string {
+export function fullHostReliefObstaclesText(obstacles: readonly FullHostReliefObstacle[]): string {
   return obstacles.map(reliefObstacleText).join("; ");
 }
 
-const reliefObstacleText = renderer<ReliefObstacle>({
-  restrained: ({ restraint }) => waitText(restraint),
+const reliefObstacleText = renderer<FullHostReliefObstacle>({
+  restrained: ({ restraint }) => describeWaitReason(restraint),
   heldBack: ({ by }) =>
-    `a shard stays, because ${by.kind === "held" ? `it is ${waitText(by)}` : `its rule is balance=${by.balance}`}`,
+    `a shard stays, because ${by.kind === "held" ? `it is ${describeWaitReason(by)}` : `its rule is balance=${by.balance}`}`,
   window: "moves wait for the setting balanceWindow",
   repairs: REPAIRS_FIRST,
   noPlace: "no other host can take them without running out of capacity or worsening their spread",
@@ -373,7 +373,7 @@ const reliefObstacleText = renderer<ReliefObstacle>({
 
 /** Describes why a replica cannot be moved to a host. */
 export const moveObstacleText = renderer<MoveObstacle>({
-  unsafe: ({ guard }) => waitText(guard),
+  unsafe: ({ guard }) => describeWaitReason(guard),
   manualWitness: "it is a witness that was added by hand",
   repairs: REPAIRS_FIRST,
   justLeft: "a replica has just left this host",
@@ -411,7 +411,7 @@ const moduleStepText = renderer<BlockedPlannerModuleStep>({
 /** Describes why a split does not begin. */
 export const splitObstacleText = renderer<SplitObstacle>({
   featureLevel: () => {
-    const level = FEATURES.beginSplit;
+    const level = REQUIRED_FEATURE_LEVELS.beginSplit;
     return `a split needs feature level ${level}: install version ${versionOfLevel(level)} or later on all hosts and masters`;
   },
   backup: "a backup is in progress",
@@ -425,12 +425,12 @@ export const splitObstacleText = renderer<SplitObstacle>({
   creating: ({ shardId }) => `shard ${shardId} is still being created`,
   oneSlot: ({ shardId }) => `shard ${shardId} has only one slot`,
   sizeUnknown: ({ shardId }) => `the size of shard ${shardId} is not known yet`,
-  held: ({ shardId, hold }) => `shard ${shardId} is ${waitText(hold)}`,
+  held: ({ shardId, hold }) => `shard ${shardId} is ${describeWaitReason(hold)}`,
   changing: ({ operationId, shardId }) => `operation ${operationId} is changing shard ${shardId}`,
   siblingSplit: ({ operationId, shardId }) =>
     `operation ${operationId} is splitting shard ${shardId} of the same keyspace`,
   unhealthy: ({ shardId, health, doing, waits }) => {
-    const why = [doing, waitsText(waits)].filter((text) => text !== "").join("; ");
+    const why = [doing, describeWaitReasons(waits)].filter((text) => text !== "").join("; ");
     return `shard ${shardId} is not healthy: ${why || health}`;
   },
   noRoom: ({ shardId, hostId, evidence }) => `shard ${shardId} cannot be split, because host ${hostId} has ${evidence}`,
@@ -444,8 +444,8 @@ export const splitObstacleText = renderer<SplitObstacle>({
     const command = `drumline shard split ${shardId} --allow-pause`;
     return `shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${command}`;
   },
-  restrained: ({ restraints }) => `the masters are making no changes at the moment: ${waitsText(restraints)}`,
-  mode: ({ restraint }) => (restraint === undefined ? "hosts are missing" : waitText(restraint)),
+  restrained: ({ restraints }) => `the masters are making no changes at the moment: ${describeWaitReasons(restraints)}`,
+  mode: ({ restraint }) => (restraint === undefined ? "hosts are missing" : describeWaitReason(restraint)),
   noLeader: ({ keyspace, firstSlot }) =>
     `the shard of keyspace ${keyspace} that begins at slot ${firstSlot} has no leader`,
   aborted: ({ failures, waitMs }) => {

@@ -9,9 +9,9 @@
 import type { HostResult, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
-import type { HostState, ModeReason } from "../detect/index.js";
+import type { DetectorModeReason, HostState } from "../detect/index.js";
 import type { MemberCondition } from "./member-condition.js";
-import type { ResourceName } from "./placement/resources.js";
+import type { HostResourceName } from "./placement/resources.js";
 
 type Case<Kind extends string, Data = unknown> = Readonly<{ kind: Kind } & Data>;
 
@@ -21,13 +21,13 @@ interface Replica {
 }
 
 /** A reason why a shard, an operation or the whole planner waits, or a note that is shown among those reasons. */
-export type Wait = PlannerWait | ShardWait | OperationWait | Finding;
+export type WaitReason = PlannerWait | ShardWait | OperationWait | Finding;
 
 /** A shared empty list of waits, so that a healthy shard allocates no list of its own. */
-export const NO_WAITS: readonly Wait[] = [];
+export const NO_WAITS: readonly WaitReason[] = [];
 
 /** A condition that stops or limits all changes by the planner, such as a large outage or a paused scheduler. */
-export type PlanningRestriction = ModeReason | Case<"observeOnly" | "paused", { reason: string }>;
+export type PlanningRestriction = DetectorModeReason | Case<"observeOnly" | "paused", { reason: string }>;
 
 type PlannerWait =
   | PlanningRestriction
@@ -45,11 +45,11 @@ type PlannerWait =
     >
   | Case<"missingShards", { keyspace: string; shortage: HostShortage }>
   | GrowthWait
-  | Case<"relief", { hostId: HostId; obstacles: readonly ReliefObstacle[] }>
-  | Case<"balancing", { obstacle: BalanceObstacle }>
-  | Case<"unevenLeaders", Imbalance & { shards: string; obstacles: readonly LeaderBalanceObstacle[] }>
+  | Case<"relief", { hostId: HostId; obstacles: readonly FullHostReliefObstacle[] }>
+  | Case<"balancing", { obstacle: ReplicaBalancePauseReason }>
+  | Case<"unevenLeaders", HostCountImbalance & { shards: string; obstacles: readonly LeaderBalanceObstacle[] }>
   | Case<"noLeadersForHost", { hostId: HostId; cause: LeaderlessHostCause }>
-  | Case<"unevenReplicas", Imbalance & { obstacles: readonly ReplicaBalanceObstacle[] }>
+  | Case<"unevenReplicas", HostCountImbalance & { obstacles: readonly ReplicaBalanceObstacle[] }>
   | Case<"moduleFailed", { problem: string }>;
 
 /** A wait because a keyspace needs a split for `reason`, but `obstacle` prevents it. */
@@ -98,7 +98,7 @@ type OperationWait =
   | Case<"newcomerNotApplied", { replicaId: ReplicaId; index: number }>
   | Case<"oldVoterUnheard", Replica>
   /** `isHopeless` is true if the initial members that can still start are too few for a quorum. */
-  | Case<"initialMembers", { members: readonly InitialMember[]; isHopeless: boolean }>
+  | Case<"initialMembers", { members: readonly PendingInitialMember[]; isHopeless: boolean }>
   | Case<"lossUnproven", { evidence: string }>
   | Case<"splitPrepare", { awaits: AwaitedSplitStep }>
   | Case<"splitEnd", { awaits: "retire" | "thaw" | { child: ShardId } }>
@@ -114,7 +114,7 @@ type Finding = Case<
 >;
 
 /** Creates a note about a shard that is shown among its reasons for waiting, but delays nothing. */
-export function createFindingNote(about: Finding["about"], text: string): Wait {
+export function createFindingNote(about: Finding["about"], text: string): WaitReason {
   return { kind: "finding", about, text };
 }
 
@@ -123,7 +123,7 @@ export type HostObstacle =
   | Case<"taken" | "notAdmitted" | "draining" | "tooOld" | "otherDataSet" | "notCovered", { name?: never }>
   | Case<"busy" | "filling" | "clearing", { name?: never }>
   | Case<"state", { name: HostState }>
-  | Case<"noRoom", { name: ResourceName }>
+  | Case<"noRoom", { name: HostResourceName }>
   | Case<"noApp" | "otherRegion" | "filters" | "noLabel" | "sameLabel", { name: string }>;
 
 /** How many hosts a placement has rejected because of the same obstacle. */
@@ -139,7 +139,7 @@ export interface HostRejectionCount {
 export interface HostShortage {
   readonly placed: number;
   readonly voters: number;
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
 }
 
 /** Why a membership change is not safe for the shard's quorum at the moment. */
@@ -160,7 +160,7 @@ export type InitialMemberState =
   | Case<"faulty" | "isolated", { evidence: string }>;
 
 /** One of the members with which a new shard is created, and why it does not count as running yet. */
-export interface InitialMember extends Replica {
+export interface PendingInitialMember extends Replica {
   readonly state: InitialMemberState;
 }
 
@@ -183,13 +183,15 @@ export type UnknownSplitState =
 export type BalancingExclusion = ShardHoldWait | Case<"balanceRule", { balance: "off" | "planner" }>;
 
 /** Why replica balancing does not run at all at the moment. */
-export type BalanceObstacle =
+export type ReplicaBalancePauseReason =
   | Case<"repairs" | "window" | "hostsMissing" | "hostsFailing">
   | Case<"hostAway", { hostId: HostId; state: HostState }>
   | Case<"notCalm", { calmMs: number }>;
 
 /** The two hosts whose numbers of leaders or replicas differ the most. */
-export type Imbalance = Readonly<Record<"most" | "fewest", { readonly hostId: HostId; readonly count: number }>>;
+export type HostCountImbalance = Readonly<
+  Record<"most" | "fewest", { readonly hostId: HostId; readonly count: number }>
+>;
 
 /** Why balancing skips the transfer of a leader, or all transfers. */
 export type LeaderBalanceObstacle =
@@ -211,7 +213,7 @@ export type LeaderlessHostCause = "hostCrashed" | "hostNew" | "diskFull" | "unhe
 export type ReplicaBalanceObstacle = "placement" | "capacity" | "heldBack" | "movedRecently" | "changing" | "moveLimit";
 
 /** Why no replica is moved away from a nearly full host (balance/relief.ts). */
-export type ReliefObstacle =
+export type FullHostReliefObstacle =
   | Case<"restrained", { restraint: PlanningRestriction }>
   | Case<"heldBack", { by: BalancingExclusion }>
   | Case<"window" | "repairs" | "noPlace" | "unknownShard" | "movedLately" | "notSettled" | "moveLimit">;
@@ -252,9 +254,9 @@ export type SplitObstacle =
   | Case<"creating" | "oneSlot" | "sizeUnknown", { shardId: ShardId }>
   | Case<"held", { shardId: ShardId; hold: ShardHoldWait }>
   | Case<"changing" | "siblingSplit", { shardId: ShardId; operationId: number }>
-  | Case<"unhealthy", { shardId: ShardId; health: string; doing: string; waits: readonly Wait[] }>
+  | Case<"unhealthy", { shardId: ShardId; health: string; doing: string; waits: readonly WaitReason[] }>
   | Case<"noRoom", { shardId: ShardId; hostId: HostId; evidence: string }>
-  | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: ResourceName }>
+  | Case<"lowRoom", { shardId: ShardId; hostId: HostId; resource: HostResourceName }>
   | Case<"hostSplitting", { shardId: ShardId; hostId: HostId }>
   /**
    * The split would pause the shard for so long that an operator must consent. For `longPause`, the operator repeats

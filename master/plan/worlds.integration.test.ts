@@ -9,7 +9,7 @@ import { isChosen, volume } from "../../test/kit/volume.js";
 import { TIMING, World } from "../../test/sim/planner/planner-world.js";
 import { PlanContext } from "./context.js";
 import { explainShard } from "./index.js";
-import { matchesSpec } from "./matches-spec.js";
+import { shardNeedsNoAction } from "./matches-spec.js";
 import { applyShardRules } from "./shard-rules.js";
 
 type Fate = "up" | "down" | "restarted" | "wiped";
@@ -115,7 +115,7 @@ function checkFastPath(world: World): void {
   if (!view.detector.mayPlan) return; // then every shard has a reason why nothing is planned
   for (const shard of view.db.shards.values()) {
     const ctx = new PlanContext(view, view.detector.effectiveMs, 1);
-    const quiet = matchesSpec(ctx, shard);
+    const quiet = shardNeedsNoAction(ctx, shard);
     const { status, confirm, creates, restarts, continues, zombies, wantedOperation } = applyShardRules(ctx, shard);
     const idle =
       status.doing === "" && status.waits.length === 0 && confirm === undefined && wantedOperation === undefined;

@@ -13,7 +13,7 @@ export interface HostFaults {
 }
 
 /** Counts and describes the hosts that keep failing, and those to which a replica could not be added. */
-export function hostFaults(view: PlanView): HostFaults {
+export function summarizeHostFaults(view: PlanView): HostFaults {
   const hosts = [...view.detector.hosts.values()].filter(({ state }) => state !== "Removed");
   const failing = hosts.filter(({ fails }) => fails);
   const others = hosts.filter(({ fails, isUnsteady, state }) => !fails && (isUnsteady || state === "Failing"));

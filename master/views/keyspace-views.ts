@@ -4,10 +4,9 @@
  */
 
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
-import { spanText } from "../../shared/text/duration.js";
+import { roundedDurationText } from "../../shared/text/duration.js";
 import {
-  AHEAD_CLOCK_RATE,
-  addRuns,
+  addRunCounts,
   emptyRunCounts,
   type FailingCounts,
   type KeyspaceReport,
@@ -16,6 +15,7 @@ import {
   RUN_OUTCOMES,
   type RunCounts,
   SHARD_BUDGETS,
+  SHARD_CLOCK_RATE_WHILE_AHEAD,
 } from "../../shared/types/object-reports.js";
 import type { KeyspaceRecord } from "../db/index.js";
 import { CLOCK_JUMP_WAIT_MS, CurrentReports } from "../detect/index.js";
@@ -76,7 +76,7 @@ export function sumOf<T>(items: readonly T[], read: (item: T) => number): number
 }
 
 /** Describes the capacity limit (budget) that is closest to being exhausted in this report. */
-export function budgetText({ budget }: KeyspaceReport): string {
+export function describeTightestBudget({ budget }: KeyspaceReport): string {
   return Object.entries(SHARD_BUDGETS).find(([name]) => name === budget)?.[1] ?? budget;
 }
 
@@ -101,7 +101,7 @@ function* figuresOf(
       const { type, method } = runs;
       const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...emptyRunCounts() };
       methods.set(`${type} ${method}`, sum);
-      addRuns(sum, runs);
+      addRunCounts(sum, runs);
       sum.perSecond += runsPerSecondOf(sumOf(runs.outcomes, Number), report);
     }
     yield;
@@ -155,7 +155,7 @@ function* problemsOf(figures: Omit<KeyspaceObjectStats, "problems">, clockStepMs
   const [ahead] = figures.reports.flatMap((report) => report.ahead ?? []).sort((a, b) => b.ms - a.ms);
   if (ahead !== undefined) yield shardTimeAheadText(ahead, clockStepMs);
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
-    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${budgetText(fullest)}`;
+    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its capacity for ${describeTightestBudget(fullest)}`;
   }
 }
 
@@ -168,11 +168,11 @@ export function shardTimeAheadText(
   { shardId, ms }: { readonly shardId: number; readonly ms: number },
   clockStepMs: number,
 ): string {
-  const what = `the time of shard ${shardId} is ${spanText(ms)} ahead of the hosts`;
+  const what = `the time of shard ${shardId} is ${roundedDurationText(ms)} ahead of the hosts`;
   const leftMs = ms - Math.max(0, clockStepMs);
-  if (clockStepMs > 0 && leftMs / (1 - AHEAD_CLOCK_RATE) <= CLOCK_JUMP_WAIT_MS)
-    return `${what}: their clocks have stepped forward, and objects follow within ${spanText(CLOCK_JUMP_WAIT_MS)}`;
-  const wait = `wait about ${spanText(leftMs / (1 - AHEAD_CLOCK_RATE))} until they have caught up`;
+  if (clockStepMs > 0 && leftMs / (1 - SHARD_CLOCK_RATE_WHILE_AHEAD) <= CLOCK_JUMP_WAIT_MS)
+    return `${what}: their clocks have stepped forward, and objects follow within ${roundedDurationText(CLOCK_JUMP_WAIT_MS)}`;
+  const wait = `wait about ${roundedDurationText(leftMs / (1 - SHARD_CLOCK_RATE_WHILE_AHEAD))} until they have caught up`;
   return `${what}: check their clocks, then ${wait}, or export the objects and import them into a new keyspace`;
 }
 

@@ -1,6 +1,6 @@
 /** Builds the reply to the GetPlan request: the planned actions, and the reasons why other actions are not planned. */
-import { type PlannedAction, type PlanView, plan, waitsText } from "../plan/index.js";
-import type { LeaderState } from "./leader-state.js";
+import { describeWaitReasons, type PlannedAction, type PlanView, runPlanningPass } from "../plan/index.js";
+import type { LeadingMasterState } from "./leader-state.js";
 
 const ITEMS_MAX = 10_000;
 
@@ -14,19 +14,19 @@ export interface PlanRequest {
 }
 
 /** Builds the reply to the admin request GetPlan, from the latest plan or from a dry run. */
-export function buildPlanReply({ view, plan: newest }: LeaderState, { dryRun, shardId }: PlanRequest) {
-  const shown = dryRun ? plan(resumed(view), view.detector.effectiveMs, 0) : newest;
+export function buildPlanReply({ view, plan: newest }: LeadingMasterState, { dryRun, shardId }: PlanRequest) {
+  const shown = dryRun ? runPlanningPass(resumed(view), view.detector.effectiveMs, 0) : newest;
   const wanted = (item: { readonly shardId: number }): boolean => shardId === 0 || item.shardId === shardId;
   return {
     actions: shown.actions.filter(wanted).slice(0, ITEMS_MAX).map(actionShown),
     notDone: shown.notDone
       .filter((r) => wanted(r) || r.shardId === 0)
       .slice(0, ITEMS_MAX)
-      .map(({ shardId, waits }) => ({ shardId, text: waitsText(waits) })),
+      .map(({ shardId, waits }) => ({ shardId, text: describeWaitReasons(waits) })),
     shards: shown.shards
       .filter(wanted)
       .slice(0, ITEMS_MAX)
-      .map(({ waits, ...status }) => ({ waiting: waitsText(waits), ...status })),
+      .map(({ waits, ...status }) => ({ waiting: describeWaitReasons(waits), ...status })),
     healthyShards: shown.healthyShards,
   };
 }

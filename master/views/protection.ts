@@ -5,7 +5,7 @@
  */
 
 import { LIMITS } from "../../shared/limits.js";
-import { spanText } from "../../shared/text/duration.js";
+import { roundedDurationText } from "../../shared/text/duration.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
@@ -72,12 +72,12 @@ export function backupStatus(history: BackupHistory, schedule: Schedule | undefi
   const { running, last, lastComplete } = history;
   const hasFailed = last !== undefined && last.error !== "";
   const dueAtMs = schedule !== undefined && Number.isFinite(schedule.dueAtMs) ? schedule.dueAtMs : 0;
-  const ago = ({ endedAtMs }: BackupRecord): string => `${spanText(nowMs - endedAtMs, Math.floor)} ago`;
+  const ago = ({ endedAtMs }: BackupRecord): string => `${roundedDurationText(nowMs - endedAtMs, Math.floor)} ago`;
   const complete = lastComplete && `${hasFailed ? "the last complete one" : "complete"} ${ago(lastComplete)}`;
   const parts = [
     hasFailed && `failed ${ago(last)} (${last.error})`,
     complete ? `${complete} (${placeText(lastComplete)})` : hasFailed ? "no complete one" : "none is recorded",
-    running && `one has been running for ${spanText(nowMs - running.startedAtMs, Math.floor)}`,
+    running && `one has been running for ${roundedDurationText(nowMs - running.startedAtMs, Math.floor)}`,
     schedule === undefined
       ? "none is scheduled: set backupDir"
       : running === undefined && dueText(schedule.expression, dueAtMs, nowMs),
@@ -101,8 +101,8 @@ function placeText({ id, directory, masterId }: BackupRecord): string {
 function dueText(expression: string, dueAtMs: number, nowMs: number): string {
   if (dueAtMs === 0) return `the schedule ${expression} never matches`;
   return dueAtMs > nowMs
-    ? `next in ${spanText(dueAtMs - nowMs, Math.floor)}`
-    : `the next was due ${spanText(nowMs - dueAtMs, Math.floor)} ago`;
+    ? `next in ${roundedDurationText(dueAtMs - nowMs, Math.floor)}`
+    : `the next was due ${roundedDurationText(nowMs - dueAtMs, Math.floor)} ago`;
 }
 
 interface Holder {

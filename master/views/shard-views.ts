@@ -3,21 +3,21 @@
 import { OpError } from "../../shared/errors.js";
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { SteppedComputation } from "../../shared/scheduling/sliced.js";
-import { type ShardLoad, troubleText } from "../../shared/types/control.js";
+import { applyTroubleText, type ShardLoad } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { findRetiringSplit, membersOfShard, type ShardRecord } from "../db/index.js";
 import { CurrentReports } from "../detect/index.js";
 import {
+  describeWaitReasons,
   explainShard,
   largeShardWarnings,
   type Plan,
   type PlanView,
   type ShardHealth,
   type ShardStatus,
-  waitsText,
 } from "../plan/index.js";
-import type { LeaderState } from "./leader-state.js";
+import type { LeadingMasterState } from "./leader-state.js";
 
 /** The states in proto/shards.proto. */
 export type ShardState = "healthy" | "creating" | "degraded" | "unavailable" | "tombstoned";
@@ -35,7 +35,7 @@ const STATES: Readonly<Record<ShardHealth, ShardState>> = {
 };
 
 /** Maps each member role to its value in the `Role` enum of the proto files. */
-export const ROLES: Readonly<Record<Role, number>> = { voter: 1, nonVoting: 2, witness: 3 };
+export const PROTO_ROLE_VALUES: Readonly<Record<Role, number>> = { voter: 1, nonVoting: 2, witness: 3 };
 
 interface ShardFilter {
   readonly unhealthyOnly: boolean;
@@ -55,7 +55,7 @@ const IDS_PER_PAGE = 10_000;
  * Returns one page of shards, sorted by id. Pass the result's `nextShardId` as `afterShardId` to get the next page.
  * `nextShardId` is 0 on the last page.
  */
-export function shardList({ view, plan }: LeaderState, filter: ShardFilter) {
+export function shardList({ view, plan }: LeadingMasterState, filter: ShardFilter) {
   const { db } = view;
   const { afterShardId, name } = filter;
   const named = name === "" ? undefined : db.names.get(name);
@@ -66,7 +66,7 @@ export function shardList({ view, plan }: LeaderState, filter: ShardFilter) {
   for (; shardId <= last && shards.length < SHARDS_PER_PAGE; shardId++) {
     const shard = db.shards.get(shardId);
     if (shard === undefined || (filter.hostId !== "" && !isOn(shard, filter.hostId))) continue;
-    const text = stateOf(view, shard, plannedOf(plan, shardId));
+    const text = shardStateWithReason(view, shard, plannedOf(plan, shardId));
     if (!filter.unhealthyOnly || text.state !== "healthy") shards.push(shardOf(view, shard, text));
   }
   const nextShardId = name === "" && shardId < db.nextShardId ? shardId - 1 : 0;
@@ -96,7 +96,7 @@ export function shardDetails(view: PlanView, plan: Plan, shardId: ShardId) {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters`);
   const reason = explainShard(view, view.detector.effectiveMs, shardId).join("\n");
-  return shardOf(view, shard, { ...stateOf(view, shard, plannedOf(plan, shardId)), reason });
+  return shardOf(view, shard, { ...shardStateWithReason(view, shard, plannedOf(plan, shardId)), reason });
 }
 
 /** The number of shards in each state. */
@@ -109,7 +109,7 @@ export function* shardCounts(view: PlanView, plan: Plan): SteppedComputation<Sha
     yield;
     if (status.health === "healthy") continue;
     const shard = view.db.shards.get(status.shardId);
-    if (shard !== undefined) counts[stateOf(view, shard, status).state] += 1;
+    if (shard !== undefined) counts[shardStateWithReason(view, shard, status).state] += 1;
   }
   // Add the shards whose creation began after the plan was made.
   for (const { kind, shardId } of view.db.operations.values()) {
@@ -141,7 +141,7 @@ function firstOf(lines: readonly string[], more: string): string[] {
 }
 
 /** Names the replicas that are stalled, slow or stuck. */
-export function stallLines({ shards }: Plan): string[] {
+export function describeTroubledReplicas({ shards }: Plan): string[] {
   const stalled = shards.filter(({ troubles = EMPTY_LIST }) => troubles.length > 0);
   const lines = stalled.flatMap(({ shardId, troubles = EMPTY_LIST }) =>
     troubles.map((line) => `shard ${shardId}: ${line}`),
@@ -153,7 +153,7 @@ export function stallLines({ shards }: Plan): string[] {
  * Collects the problems that a shard's state does not show. A shard may refuse writes, have too many voters in one
  * failure domain, be large, or have a new replica that does not catch up.
  */
-export function shardFindings({ view, plan: { shards } }: LeaderState) {
+export function collectShardWarnings({ view, plan: { shards } }: LeadingMasterState) {
   const { crowded = new Map() } = view;
   const refusing = shards
     .filter(({ refusal }) => refusal)
@@ -188,7 +188,7 @@ interface StateText {
  * Returns the shard's state and the reason for it. A plan contains only the shards that are not healthy, so a shard
  * without a `status` is healthy. The exception is a shard that is newer than the plan, and is still being created.
  */
-export function stateOf(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
+export function shardStateWithReason(view: PlanView, shard: ShardRecord, status: ShardStatus | undefined): StateText {
   const { state, reason } = stateOfMembers(shard, status);
   const children = splitInto(view, shard.shardId);
   const label = view.crowded?.get(shard.shardId);
@@ -219,9 +219,9 @@ function stateOfMembers(shard: ShardRecord, status: ShardStatus | undefined): St
 }
 
 /** State of a shard of a keyspace. The shard may not be created yet (id 0), or its record may be gone. */
-export function stateOfKeyspaceShard({ view, plan }: LeaderState, shardId: ShardId): StateText {
+export function keyspaceShardStateWithReason({ view, plan }: LeadingMasterState, shardId: ShardId): StateText {
   const shard = view.db.shards.get(shardId);
-  if (shard !== undefined) return stateOf(view, shard, plannedOf(plan, shardId));
+  if (shard !== undefined) return shardStateWithReason(view, shard, plannedOf(plan, shardId));
   return shardId === 0 ? { state: "creating", reason: "not created yet" } : { state: "tombstoned", reason: "" };
 }
 
@@ -229,7 +229,7 @@ function reasonOf(status: ShardStatus | undefined): string {
   if (status === undefined) return "";
   const { health, doing, waits } = status;
   const named = STATES[health] === health ? "" : HEALTH_TEXT[health];
-  return [named, doing, waitsText(waits)].filter((t) => t !== undefined && t !== "").join("; ");
+  return [named, doing, describeWaitReasons(waits)].filter((t) => t !== undefined && t !== "").join("; ");
 }
 
 const HEALTH_TEXT: Partial<Record<ShardHealth, string>> = {
@@ -244,17 +244,17 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, ref
   const { shardId, spec, confirmed, operationId } = shard;
   const current = new CurrentReports(view);
   const claim = current.leaderOf(shardId);
-  const load = loadOf(view, shardId);
+  const load = reportedShardLoad(view, shardId);
   const replicas = placesOf(shard).map(({ replicaId, hostId, role }) => {
     const info = view.reports.replicaOn(hostId, shardId, replicaId);
     const running = info !== undefined && info.fault === "" && current.has(hostId);
     const isLeader = claim?.hostId === hostId && claim.info.replicaId === replicaId;
-    const trouble = info?.trouble === undefined ? "" : troubleText(info.trouble);
+    const trouble = info?.trouble === undefined ? "" : applyTroubleText(info.trouble);
     const fault = running ? trouble : faultOf(view, hostId, info?.fault);
     const version = view.reports.of(hostId)?.version ?? "";
     const copy = claim?.info.progress.find((member) => member.replicaId === replicaId)?.copy;
     const applied = info?.applied ?? 0;
-    const replica = { replicaId, hostId, role: ROLES[role], isLeader, applied, running, fault, version };
+    const replica = { replicaId, hostId, role: PROTO_ROLE_VALUES[role], isLeader, applied, running, fault, version };
     return copy === undefined ? replica : { ...replica, copy };
   });
   return {
@@ -286,7 +286,7 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason, ref
  * Returns the shard's load as its leader reports it. The read rate, however, is the sum over all replicas whose hosts
  * still report.
  */
-export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined {
+export function reportedShardLoad(view: PlanView, shardId: ShardId): ShardLoad | undefined {
   const current = new CurrentReports(view);
   const led = current.leaderOf(shardId)?.info.load;
   let readsPerSecond = 0;

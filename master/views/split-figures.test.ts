@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { specOf, World } from "../../test/sim/planner/planner-world.js";
 import { growthSettingsOf, type KeyspaceGrowth } from "../db/index.js";
-import { shardFindings } from "./shard-views.js";
+import { collectShardWarnings } from "./shard-views.js";
 import { collectSplitMetrics } from "./split-figures.js";
 
 test("a split is open until its shard runs again, and failures count while the keyspace should grow", () => {
@@ -48,7 +48,7 @@ test("a keyspace with a fixed number of shards is warned before a split needs co
     for (const [at, size] of mebibytes.entries())
       Object.assign(world.shards.get(at + 1) ?? {}, { writesPerSecond: 1, items: 1, sizeBytes: size * 2 ** 20 });
     world.run(5_000);
-    const { shardNotes } = shardFindings({ view: world.view(), plan: world.lastPlan ?? assert.fail() });
+    const { shardNotes } = collectShardWarnings({ view: world.view(), plan: world.lastPlan ?? assert.fail() });
     return [collectSplitMetrics(world.view()).large, /drumline .*/.exec(shardNotes.join())?.[0]];
   };
   assert.deepEqual(warned(63, 63), [0, undefined]);

@@ -1,12 +1,12 @@
 /** Totals of the splits of all keyspaces, for metrics. */
-import { findRetiringSplit, growthSettingsOf, type KeyspaceRecord, openSplits } from "../db/index.js";
+import { findRetiringSplit, growthSettingsOf, type KeyspaceRecord, listOpenSplits } from "../db/index.js";
 import { countOversizedShards, largeShardWarnings, type PlanView } from "../plan/index.js";
 
 /** Returns the metrics about splits. All are 0 if `view` is undefined, as on a master that does not lead. */
 export function collectSplitMetrics(view: PlanView | undefined) {
   if (view === undefined) return { open: 0, oldestMs: 0, failures: 0, oversized: 0, large: 0, retired: 0 };
   const { db, wallClockMs } = view;
-  const open = openSplits(db);
+  const open = listOpenSplits(db);
   const most = (values: readonly number[]): number => values.reduce((a, b) => Math.max(a, b), 0);
   return {
     open: open.length,

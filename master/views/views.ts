@@ -4,33 +4,33 @@
  */
 
 import { pluralize } from "../../shared/text/count.js";
-import { spanText } from "../../shared/text/duration.js";
+import { roundedDurationText } from "../../shared/text/duration.js";
 import type { HostLoad } from "../../shared/types/control.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
-import { announcedSilences, CurrentReports, type DetectorMode, type HostView } from "../detect/index.js";
+import { CurrentReports, type DetectorMode, findLoggedHostSilences, type HostView } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
 import {
   type CapacityNotes,
   capacityWarning,
+  countRetiredShardsByHost,
+  describeWaitReasons,
   explainBrokenLinks,
   explainFailedTargetHosts,
   explainSlowHosts,
   featureLevelNoteLines,
   findReplacementHosts,
   hostFeatureLevelNote,
+  msUntilHostRemoval,
   type Plan,
   type PlanView,
-  removalInMs,
-  retiredCounts,
-  waitsText,
 } from "../plan/index.js";
-import { hostFaults } from "./host-notes.js";
-import type { LeaderState } from "./leader-state.js";
+import { summarizeHostFaults } from "./host-notes.js";
+import type { LeadingMasterState } from "./leader-state.js";
 import { brokenLinkNotes, networkNotes } from "./network-notes.js";
 import { describeOverload, overloadNotes } from "./overload-notes.js";
 import { backupAndCertificateStatus } from "./protection.js";
-import { liveShardCount, type ShardCounts, shardFindings, stallLines } from "./shard-views.js";
+import { collectShardWarnings, describeTroubledReplicas, liveShardCount, type ShardCounts } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
@@ -43,7 +43,7 @@ const MODES: Readonly<Record<DetectorMode, string>> = {
 };
 
 interface StatusContext {
-  readonly leading: LeaderState | undefined;
+  readonly leading: LeadingMasterState | undefined;
   /** Undefined if another master leads. */
   readonly counts: ShardCounts | undefined;
   readonly capacity?: CapacityNotes | undefined;
@@ -54,7 +54,11 @@ interface StatusContext {
 /**
  * Builds a master's reply to the status request. Only a leading master has the figures about hosts and shard health.
  */
-export function statusOf(master: Master, version: string, { leading, counts, capacity, why }: StatusContext) {
+export function buildMasterStatusReply(
+  master: Master,
+  version: string,
+  { leading, counts, capacity, why }: StatusContext,
+) {
   const { deploymentId, bus, timing, mutualTls, controlSignatures = "accept" } = master.options;
   const { replicaId } = master;
   const { lineage, configChangeIndex } = master.store.info();
@@ -70,16 +74,16 @@ export function statusOf(master: Master, version: string, { leading, counts, cap
     lineage,
     configChangeIndex,
     busConnected: bus.status().connected,
-    ...modeOf(leading, [why, waitingText(master)].filter((text) => text !== "").join("; ")),
+    ...masterModeWithReason(leading, [why, waitingText(master)].filter((text) => text !== "").join("; ")),
     hosts: leading === undefined ? {} : hostCounts(leading.view),
     shards: liveShardCount(db, leading?.plan),
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
     // Without its connection to the bus (NATS), the leading master checks no shard, so shard health is unknown.
     shardsUnknown: leading?.plan.open === undefined,
-    ...(leading && shardFindings(leading)),
-    stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
-    hostNotes: leading === undefined ? [] : hostFaults(leading.view).lines,
+    ...(leading && collectShardWarnings(leading)),
+    stalledReplicas: leading === undefined ? [] : describeTroubledReplicas(leading.plan),
+    hostNotes: leading === undefined ? [] : summarizeHostFaults(leading.view).lines,
     overloadNotes: leading === undefined ? [] : overloadNotes(leading.view),
     heapNotes: capacity?.heap.lines ?? [],
     diskNotes: capacity?.disk.lines ?? [],
@@ -123,14 +127,16 @@ function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, fin
 }
 
 /** The mode of the masters in one word, with the reason if it is not "running". */
-export function modeOf(
-  leading: LeaderState | undefined,
+export function masterModeWithReason(
+  leading: LeadingMasterState | undefined,
   why: string,
 ): { readonly mode: string; readonly reason: string } {
   if (leading === undefined) return { mode: MODES.standby, reason: why };
   const { detector, db, observeOnly } = leading.view;
   const { paused, reason } = db.scheduler;
-  const reasons = [waitsText(detector.reasons), observeOnly, paused ? `paused: ${reason}` : ""].filter((r) => r !== "");
+  const reasons = [describeWaitReasons(detector.reasons), observeOnly, paused ? `paused: ${reason}` : ""].filter(
+    (r) => r !== "",
+  );
   const usual = paused && detector.mayPlan ? "paused" : MODES[detector.mode];
   return { mode: observeOnly !== "" && usual === MODES.normal ? MODES.observer : usual, reason: reasons.join("; ") };
 }
@@ -170,8 +176,8 @@ export function toHostMessages(view: PlanView, hosts: readonly HostRecord[]) {
     if (why !== undefined) return `slow, so its leaders are moved away: ${why}`;
     return badTargets.has(hostId) ? `avoided, because a copy to it has failed: ${badTargets.get(hostId)}` : "";
   };
-  const retired = retiredCounts(view.db, new CurrentReports(view)).leaders;
-  const silences = announcedSilences(view.db.events);
+  const retired = countRetiredShardsByHost(view.db, new CurrentReports(view)).leaders;
+  const silences = findLoggedHostSilences(view.db.events);
   return hosts.map((host) =>
     hostOf(view, view.db.hosts.get(host.hostId) ?? host, {
       note: noteOf(host),
@@ -243,17 +249,19 @@ function hostOf(view: PlanView, record: HostRecord, { note, retiredLeaders, anno
   const load = reported && (isCurrent ? withoutRetired(reported, retiredLeaders) : silentLoad(reported, members));
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const silentMs = silentMsOf(view, seen, announcedAtMs);
-  const removalMs = removalInMs(view, hostId);
+  const removalMs = msUntilHostRemoval(view, hostId);
   const reasons = [
     seen?.reason ?? "no report since this master began listening",
-    silentMs > (seen?.ageMs ?? 0) + view.config.timing.disconnectedMs ? `last heard ${spanText(silentMs)} ago` : "",
+    silentMs > (seen?.ageMs ?? 0) + view.config.timing.disconnectedMs
+      ? `last heard ${roundedDurationText(silentMs)} ago`
+      : "",
     note,
     load?.overload === undefined ? "" : `overloaded: ${describeOverload(view, load.overload)}`,
     capacityWarning("disk", load),
     isCurrent ? capacityWarning("heap", load) : "",
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
-    removalMs === undefined ? "" : `will be removed in ${spanText(removalMs, Math.ceil)} (removeDownAfter)`,
+    removalMs === undefined ? "" : `will be removed in ${roundedDurationText(removalMs, Math.ceil)} (removeDownAfter)`,
     record.admitted || record.removed ? "" : "not admitted",
     hostFeatureLevelNote(view, hostId),
   ];
@@ -322,7 +330,7 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
 export function operationDetailText(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
-  return waitsText(status?.waits ?? []) || operation.note;
+  return describeWaitReasons(status?.waits ?? []) || operation.note;
 }
 
 /** Returns one page of the masters' event log, as messages of the admin API. */

@@ -7,11 +7,11 @@ import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";
 import { VirtualWorld } from "../../test/kit/virtual-world.js";
 import type { IMasterClient } from "../api/imaster-client.js";
-import { MasterAgent } from "./agent.js";
+import { HostAgent } from "./agent.js";
 
 interface Rig {
   readonly world: VirtualWorld;
-  readonly agent: MasterAgent;
+  readonly agent: HostAgent;
   readonly pace: { reportIntervalMs: number };
   /** Virtual times of the reports, and whether they announced the end of the host. */
   readonly reports: { readonly atMs: number; readonly sequence: number; readonly stopping: boolean }[];
@@ -46,7 +46,7 @@ function rig(fields: Partial<NodeHostInfo> = {}): Rig {
   const { env } = world.hostEnv(logger);
   const report = async (sequence: number, stopping: boolean) => info("", sequence, { ...fields, stopping });
   const pace = { client, url: "", env, reportIntervalMs: 1_000, info: report };
-  return { world, agent: new MasterAgent(pace), pace, reports, logged, state };
+  return { world, agent: new HostAgent(pace), pace, reports, logged, state };
 }
 
 const never = (): Promise<void> => new Promise(() => {});

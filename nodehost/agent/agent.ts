@@ -6,11 +6,11 @@ import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { followsClosely, isConnecting } from "../../shared/types/report-rows.js";
+import { isConnecting, isMemberNearlyCaughtUp } from "../../shared/types/report-rows.js";
 import type { IMasterClient } from "../api/imaster-client.js";
 
-/** The dependencies and the report interval of a `MasterAgent`. */
-export interface AgentOptions {
+/** The dependencies and the report interval of a `HostAgent`. */
+export interface HostAgentOptions {
   readonly client: IMasterClient;
   readonly url: string;
   readonly env: Env;
@@ -45,8 +45,8 @@ const TRANSFERS = { pollMs: 100, max: 16 };
 const PAUSE = { fromReplicas: 250, msPerReplica: 0.04, maxMs: 500 };
 
 /** Runs on a host: sends the host's reports to the masters, and starts the requests that they send back. */
-export class MasterAgent {
-  readonly #options: AgentOptions;
+export class HostAgent {
+  readonly #options: HostAgentOptions;
   #timer: TimerHandle | undefined;
   #sequence = 0;
   #stopping = false;
@@ -61,7 +61,7 @@ export class MasterAgent {
   #pause: TimerHandle | undefined;
   #replicas = 0;
 
-  constructor(options: AgentOptions) {
+  constructor(options: HostAgentOptions) {
     this.#options = options;
   }
 
@@ -226,6 +226,8 @@ function hasTransfer(row: ClusterInfo, heardMs: number): boolean {
   if (row.pending) return row.fault === "";
   return row.progress.some(
     (member) =>
-      row.membership?.nonVotings.has(member.replicaId) && member.silentMs <= heardMs && !followsClosely(row, member),
+      row.membership?.nonVotings.has(member.replicaId) &&
+      member.silentMs <= heardMs &&
+      !isMemberNearlyCaughtUp(row, member),
   );
 }

@@ -10,8 +10,8 @@ import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { type HostId, isSafeUint } from "../../shared/types/ids.js";
 import type { MasterClientHost } from "../api/imaster-client.js";
 import type { MasterLink } from "../api/options.js";
-import { pauseOrCancel } from "../api/waiting.js";
-import { warn } from "../api/warn.js";
+import { sleepUnlessCanceled } from "../api/waiting.js";
+import { logOrEmitWarning } from "../api/warn.js";
 import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 
 /** How long the host waits for the deployment id. Masters that start together with the host need a moment. */
@@ -25,7 +25,7 @@ const LATE_PAUSE_MS = 1_000;
  * Asks the masters for their deployment id. Resolves to undefined and logs a warning if no master answers in time. The
  * host then opens with the default id.
  */
-export async function findDeployment(
+export async function fetchDeploymentId(
   link: MasterLink,
   hostId: HostId,
   options: MasterBusOptions,
@@ -46,7 +46,11 @@ export async function findDeployment(
         const isFinal = isOpError(error) && error.code === "DL_ERR_DEPLOYMENT_MISMATCH";
         if (isFinal || env.now() >= endMs) {
           const why = errorText(error);
-          warn(env.logger, { why }, "no master has named the deployment: this host has the id 1 until one does");
+          logOrEmitWarning(
+            env.logger,
+            { why },
+            "no master has named the deployment: this host has the id 1 until one does",
+          );
           return undefined;
         }
       }
@@ -59,7 +63,7 @@ export async function findDeployment(
 }
 
 /** Retries `ask` until it returns a valid deployment id. Rejects with DL_ERR_CANCELED when the signal aborts. */
-export async function awaitDeployment(
+export async function waitForDeploymentId(
   ask: (options: { readonly timeoutMs: number }) => Promise<number>,
   env: Env,
   signal: AbortSignal,
@@ -71,7 +75,7 @@ export async function awaitDeployment(
     } catch (error) {
       env.logger.debug({ error: errorText(error) }, "no master names the deployment");
     }
-    await pauseOrCancel(env, LATE_PAUSE_MS, signal);
+    await sleepUnlessCanceled(env, LATE_PAUSE_MS, signal);
   }
 }
 

@@ -6,7 +6,7 @@ import type { DiskSpace, Files } from "../../shared/files/port.js";
 import type { DataPlace } from "../datadir/data-paths.js";
 
 /** The disk space that a host reports: that of its data disk or of its log disk, whichever has fewer free bytes. */
-export interface ReportedSpace extends DiskSpace {
+export interface ReportedDiskSpace extends DiskSpace {
   /**
    * The space of the data disk, which stores received snapshots. Set only if the other fields describe the log disk.
    */
@@ -17,7 +17,7 @@ export interface ReportedSpace extends DiskSpace {
 export class DiskSpaceMeter {
   readonly #files: Files;
   readonly #place: DataPlace;
-  #last: ReportedSpace | undefined;
+  #last: ReportedDiskSpace | undefined;
 
   constructor(files: Files, place: DataPlace) {
     this.#files = files;
@@ -25,7 +25,7 @@ export class DiskSpaceMeter {
   }
 
   /** Returns the last known value if the measurement fails, so that the report can still be sent. */
-  async space(): Promise<ReportedSpace> {
+  async space(): Promise<ReportedDiskSpace> {
     const { dataDir, walDir } = this.#place;
     try {
       const data = await this.#spaceOf(dataDir);

@@ -12,7 +12,7 @@ import {
   rollCallSubject,
 } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { TextMetrics } from "../../shared/env/text-metrics.js";
+import { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type {
   ClusterInfo,
@@ -24,7 +24,7 @@ import type {
   ReportRefusal,
   ReportReply,
 } from "../../shared/types/control.js";
-import { bucketOf } from "../../shared/types/report-sums.js";
+import { reportBucketOf } from "../../shared/types/report-sums.js";
 import {
   decodeDiscoverRequest,
   decodeHostDelta,
@@ -76,7 +76,7 @@ const REPLY: ReportReply = {
 
 async function rig() {
   const world = new VirtualWorld(1);
-  const metrics = new TextMetrics();
+  const metrics = new PrometheusTextMetrics();
   const env = { ...world.hostEnv(silentLogger).env, metrics };
   const broker = new SimBroker({ env });
   const master = broker.createBus("master");
@@ -202,11 +202,11 @@ test("a host sends what has changed; buckets and a full report are sent immediat
   const rows = first?.info.clusterInfo.map((info) => info.shardId);
   assert.deepEqual([rows, whole.length], [[2], 0]);
   assert.deepEqual(first?.info.sequence, 2);
-  state.answer = { pullBuckets: [bucketOf(1)] };
+  state.answer = { pullBuckets: [reportBucketOf(1)] };
   await send([row(1), row(2, { term: 2 })]);
   assert.equal(deltas.length, 3, "what was asked for comes with a second delta");
   assert.ok(deltas[2]?.info.clusterInfo.some((info) => info.shardId === 1));
-  assert.ok(deltas[2]?.buckets.includes(bucketOf(1)));
+  assert.ok(deltas[2]?.buckets.includes(reportBucketOf(1)));
   state.answer = { pullAll: true };
   await send([row(1)]);
   assert.deepEqual(

@@ -33,7 +33,7 @@ import {
 } from "../../shared/wire/index.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
-import { timeoutOf } from "../api/options.js";
+import { resolveCallTimeoutMs } from "../api/options.js";
 import { omitFollowerMembership, ReportDeltaBuilder } from "./report-delta.js";
 
 const QUEUED_REQUESTS_MAX = 10_000;
@@ -161,7 +161,7 @@ export class NatsMasterClient implements IMasterClient {
    * method sends the missed changes immediately.
    */
   async sendNodeHostInfo(_url: string, info: NodeHostInfo, options?: CallOptions): Promise<void> {
-    const timeoutMs = timeoutOf(options);
+    const timeoutMs = resolveCallTimeoutMs(options);
     this.#intervalMs = timeoutMs;
     const reply = await this.#first(info, timeoutMs);
     if (!reply.pullAll && reply.pullBuckets.length === 0) return;
@@ -245,7 +245,7 @@ export class NatsMasterClient implements IMasterClient {
   async readRegistry(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView> {
     const { bus, deploymentId } = this.#options;
     const request = encodeRegistryRequest(afterShardId);
-    const limit = { timeoutMs: timeoutOf(options) };
+    const limit = { timeoutMs: resolveCallTimeoutMs(options) };
     return decodeRegistryView(await bus.request(registryGetSubject(deploymentId), request, limit));
   }
 
@@ -289,7 +289,7 @@ export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptio
   const onAnswer = ({ payload }: BusMessage): void => void answers.add(decodeDiscoverReply(payload).deploymentId);
   const subscription = bus.subscribe(replyTo, guarded(env, onAnswer));
   try {
-    await bus.ready({ timeoutMs: timeoutOf(options) });
+    await bus.ready({ timeoutMs: resolveCallTimeoutMs(options) });
     bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo, true));
     await pause(env.timers, DISCOVER_WAIT_MS);
   } finally {

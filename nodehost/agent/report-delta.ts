@@ -9,8 +9,13 @@
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { isEquivalentRow, isSameLoad, isSameOutsideChecksums } from "../../shared/types/report-rows.js";
-import { bucketOf, REPORT_BUCKETS, ReportSums, storedReplicasChecksum } from "../../shared/types/report-sums.js";
+import { isEquivalentReplicaStatus, isSameLoad, isSameOutsideChecksums } from "../../shared/types/report-rows.js";
+import {
+  REPORT_BUCKETS,
+  ReportChecksums,
+  reportBucketOf,
+  storedReplicasChecksum,
+} from "../../shared/types/report-sums.js";
 
 /**
  * How often a member that stays silent is reported again. At first, the member is reported whenever its silence has
@@ -49,7 +54,7 @@ export class ReportDeltaBuilder {
   readonly #shorten: (row: ClusterInfo) => ClusterInfo;
   /** True after the first full report. */
   #begun = false;
-  #sums = new ReportSums();
+  #sums = new ReportChecksums();
   #logSum = 0;
   #turn = 0;
   readonly #asked = new Set<number>();
@@ -75,7 +80,7 @@ export class ReportDeltaBuilder {
   whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();
-    this.#sums = new ReportSums();
+    this.#sums = new ReportChecksums();
     this.#logSum = storedReplicasChecksum(info.logInfo);
     const rows = new Map<ShardId, Sent>();
     for (const row of info.clusterInfo) {
@@ -96,7 +101,7 @@ export class ReportDeltaBuilder {
 
   /**
    * Makes the next report contain all rows of these buckets, even the unchanged rows. A bucket is a fixed group of
-   * shards (`bucketOf`).
+   * shards (`reportBucketOf`).
    */
   ask(buckets: readonly number[]): void {
     for (const bucket of buckets) this.#asked.add(bucket);
@@ -129,7 +134,7 @@ export class ReportDeltaBuilder {
         const was = sent.row;
         sent.seenIn = this.#reports;
         if (!isSameOutsideChecksums(was, row)) this.#unconfirmed.add(row.shardId);
-        const isAsked = this.#asked.has(bucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
+        const isAsked = this.#asked.has(reportBucketOf(row.shardId)) || this.#unconfirmed.has(row.shardId);
         if (!isAsked && isSameLoad(was, row) && this.#isUnchanged(was, row)) continue;
         if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
         this.#sums.remove(this.#shorten(was));
@@ -151,7 +156,7 @@ export class ReportDeltaBuilder {
    * that silence. Sending all of them each time would make the masters' work grow with the backlog.
    */
   #isUnchanged(was: ClusterInfo, row: ClusterInfo): boolean {
-    if (isEquivalentRow(was, row, this.#heardMs)) return true;
+    if (isEquivalentReplicaStatus(was, row, this.#heardMs)) return true;
     const isStillSilent = (at: number): boolean => {
       const [before, now] = [was.progress[at], row.progress[at]];
       if (before === undefined || now?.replicaId !== before.replicaId || now.match !== before.match) return false;
@@ -166,7 +171,7 @@ export class ReportDeltaBuilder {
       ...one,
       progress: one.progress.filter((_, at) => !isStillSilent(at)),
     });
-    return isEquivalentRow(withoutSilent(was), withoutSilent(row), this.#heardMs);
+    return isEquivalentReplicaStatus(withoutSilent(was), withoutSilent(row), this.#heardMs);
   }
 
   #forgetUnseen(rows: Map<ShardId, Sent>, gone: LogInfo[]): void {

@@ -4,19 +4,19 @@ import type { Env } from "../../shared/env/env.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import {
   type ClusterInfo,
-  CONTROL_LEVEL,
+  HOST_REQUEST_LEVEL,
   type HostLoad,
   type MemberProgress,
   type NodeHostInfo,
 } from "../../shared/types/control.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
 import type { ObjectShardSplitter } from "../api/split-children.js";
 import type { DiskSpaceMeter } from "./fullest-disk.js";
-import type { LoadMeter } from "./load-meter.js";
+import type { HostLoadMeter } from "./load-meter.js";
 import type { ShardLoadMeter } from "./shard-loads.js";
 
 /**
@@ -52,10 +52,10 @@ interface ReportedHost {
 }
 
 /** The meters and values, besides the host itself, from which a host's report is built. */
-export interface ReportContext {
+export interface HostReportContext {
   readonly env: Pick<Env, "now" | "rssBytes">;
   readonly disk: Pick<DiskSpaceMeter, "space">;
-  readonly meter: Pick<LoadMeter, "effort" | "writesPerSecond">;
+  readonly meter: Pick<HostLoadMeter, "effort" | "writesPerSecond">;
   readonly loads: Pick<ShardLoadMeter, "of" | "measure">;
   readonly apiAddress: string;
   /** Time at which the host was opened. */
@@ -75,7 +75,7 @@ export interface ReportContext {
 }
 
 /** Creates the complete report of a host, for masters and for the gRPC API. */
-export async function buildHostReport(host: ReportedHost, context: ReportContext): Promise<NodeHostInfo> {
+export async function buildHostReport(host: ReportedHost, context: HostReportContext): Promise<NodeHostInfo> {
   const { freeBytes, sizeBytes, data } = await context.disk.space();
   await context.loads.measure();
   const { identity, clusterInfo, logInfo, raftAddress, log, ...rest } = host.getNodeHostInfo({
@@ -106,9 +106,9 @@ export async function buildHostReport(host: ReportedHost, context: ReportContext
     directoryFault,
     recoveredSequence,
     durableSequence,
-    controlLevel: CONTROL_LEVEL,
+    controlLevel: HOST_REQUEST_LEVEL,
     version: VERSION,
-    featureLevel: FEATURE_LEVEL,
+    featureLevel: FEATURE_LEVEL_MAX,
     uptimeMs: Math.round(context.env.now() - context.openedMs),
     load: {
       replicas: clusterInfo.length,

@@ -8,7 +8,7 @@
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -25,13 +25,13 @@ const FILE = "fence.json";
 /**
  * The lineage and term of a master. A host stores the highest pair, in order to refuse requests of outdated masters.
  */
-export interface MasterFence {
+export interface MasterFencingToken {
   readonly lineage: number;
   readonly term: number;
 }
 
-/** The dependencies of a `RequestExecutor`. */
-export interface ExecutorOptions {
+/** The dependencies of a `MasterRequestExecutor`. */
+export interface MasterRequestExecutorOptions {
   readonly host: HostCalls;
   readonly identity: HostIdentity;
   readonly apps: ReadonlyMap<string, App>;
@@ -43,18 +43,18 @@ export interface ExecutorOptions {
 }
 
 /** Carries out the masters' requests on this host, such as starting a replica or changing a membership. */
-export class RequestExecutor {
-  readonly #options: ExecutorOptions;
+export class MasterRequestExecutor {
+  readonly #options: MasterRequestExecutorOptions;
   readonly #done = new Map<string, HostResult>();
   readonly #running = new Map<string, Promise<HostResult>>();
   readonly #shards = new Map<ShardId, Promise<unknown>>();
   /** The highest (lineage, term) of any master's request. */
-  #fence: MasterFence = { lineage: 0, term: 0 };
+  #fence: MasterFencingToken = { lineage: 0, term: 0 };
   /** The highest (lineage, term) that is stored durably. */
-  #durableFence: MasterFence = { lineage: 0, term: 0 };
+  #durableFence: MasterFencingToken = { lineage: 0, term: 0 };
   #fenceWrite: Promise<void> = Promise.resolve();
 
-  constructor(options: ExecutorOptions) {
+  constructor(options: MasterRequestExecutorOptions) {
     this.#options = options;
   }
 
@@ -65,14 +65,14 @@ export class RequestExecutor {
     const { files, dataDir } = this.#options;
     const file = path.join(dataDir, FILE);
     if (!(await files.exists(file))) return;
-    const fence = readFence(Buffer.from(await readWhole(files, file)).toString("utf8"));
+    const fence = readFence(Buffer.from(await readWholeFile(files, file)).toString("utf8"));
     if (fence === undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file} is not readable`);
     this.#fence = fence;
     this.#durableFence = fence;
   }
 
   /** The highest (lineage of shard 0, term) among the masters whose requests this host has accepted. */
-  get highestMaster(): MasterFence {
+  get highestMaster(): MasterFencingToken {
     return this.#fence;
   }
 
@@ -292,11 +292,11 @@ export class RequestExecutor {
   }
 }
 
-function isNewer(a: MasterFence, b: MasterFence): boolean {
+function isNewer(a: MasterFencingToken, b: MasterFencingToken): boolean {
   return a.lineage > b.lineage || (a.lineage === b.lineage && a.term > b.term);
 }
 
-function readFence(text: string): MasterFence | undefined {
+function readFence(text: string): MasterFencingToken | undefined {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);

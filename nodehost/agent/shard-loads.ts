@@ -8,8 +8,8 @@
  * those reports.
  */
 import type { Env } from "../../shared/env/env.js";
-import { SPLIT_LOAD } from "../../shared/objects/port.js";
-import type { ShardLoad, SplitLoad } from "../../shared/types/control.js";
+import { SPLIT_LOAD_METHOD } from "../../shared/objects/port.js";
+import type { ShardLoad, SplitCostFactors } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { ESTIMATE_BYTES } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
@@ -55,7 +55,7 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
 
 interface ObjectEstimates {
   [ESTIMATE_BYTES]?(): number;
-  [SPLIT_LOAD]?(): SplitLoad;
+  [SPLIT_LOAD_METHOD]?(): SplitCostFactors;
 }
 
 /** The counters of a shard at the beginning of its measurement window, and its last reported load. */
@@ -69,7 +69,7 @@ interface Metered {
   readonly load: ShardLoad | undefined;
 }
 
-export interface ShardLoadOptions {
+export interface ShardLoadMeterOptions {
   readonly env: Pick<Env, "now">;
   /** All replicas on this host. */
   readonly replicas: () => Iterable<MeteredReplica>;
@@ -80,10 +80,10 @@ export interface ShardLoadOptions {
 
 /** Measures the load and size of the shards on this host, and keeps the values for its reports. */
 export class ShardLoadMeter {
-  readonly #options: ShardLoadOptions;
+  readonly #options: ShardLoadMeterOptions;
   #metered: ReadonlyMap<ShardId, Metered> = new Map();
 
-  constructor(options: ShardLoadOptions) {
+  constructor(options: ShardLoadMeterOptions) {
     this.#options = options;
   }
 
@@ -129,7 +129,7 @@ export class ShardLoadMeter {
       sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
       ...(heapBytes > 0 && { heapBytes }),
       ...(logBytes > NOTICEABLE.logBytes && { logBytes }),
-      ...(isLeader && estimatesOf(replica)?.[SPLIT_LOAD]?.()),
+      ...(isLeader && estimatesOf(replica)?.[SPLIT_LOAD_METHOD]?.()),
     };
     const reported = known?.load;
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;

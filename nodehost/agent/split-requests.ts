@@ -5,7 +5,7 @@
 import { backoffMs } from "../../shared/backoff.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { HostAction, NewChild } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -39,14 +39,15 @@ export async function runSplitPhaseRequest(
 ) {
   const objects = objectsOf(on);
   const { splitId } = action;
-  if (action.kind === "thaw") return void (await objects.call(operationCall(shardId, "thaw", { splitId }), STEP));
+  if (action.kind === "thaw")
+    return void (await objects.call(encodeShardOperationCall(shardId, "thaw", { splitId }), STEP));
   if (action.kind === "freeze") await untilNoBacklog(on, shardId);
   // Freeze before a "retire" too, although the shard was frozen earlier in the split. The shard may have been recovered
   // from a lost quorum after the masters published the split, and may have lost its freeze command in that recovery.
-  await objects.call(operationCall(shardId, "freeze", { splitId }), STEP);
+  await objects.call(encodeShardOperationCall(shardId, "freeze", { splitId }), STEP);
   await untilSealed(on, shardId, splitId);
   if (action.kind !== "retire") return;
-  await objects.call(operationCall(shardId, "retire", { splitId, children: action.children }), STEP);
+  await objects.call(encodeShardOperationCall(shardId, "retire", { splitId, children: action.children }), STEP);
 }
 
 /**

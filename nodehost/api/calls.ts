@@ -9,7 +9,7 @@ import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/e
 import { type BytesInput, inputBytes, inputBytesList } from "../../shared/input/input-bytes.js";
 import { EntryType } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
-import type { JobLimit, MemoryGate } from "../../shared/scheduling/shard-queue.js";
+import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
 import { SLOW_RUN_MS } from "../../shared/scheduling/slow-calls.js";
 import {
   type Index,
@@ -22,27 +22,27 @@ import {
 import type { ConfigChange, ConfigChangeKind } from "../../shared/types/membership.js";
 import {
   type AutoPromote,
+  checkLogQueryRange,
   checkPromotionLag,
-  checkRange,
-  compactStopped,
-  completePolicy,
+  compactStoppedReplica,
+  completePromotionPolicy,
   type Engine,
-  errorOf,
   type LogQueryResult,
   type LogRange,
-  managedError,
+  managedShardPromotionError,
   notLeaderError,
   type Replica,
   type RequestKind,
   type RequestResult,
   RequestState,
+  requestErrorOf,
   type SnapshotOptions,
 } from "../engine/index.js";
 import { isFirstWitness } from "../raft/index.js";
 import { STATE_HASH_COMMAND, witnessError, witnessRoleChangeRefusal } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
-import { checkTarget, timeoutOf } from "./options.js";
+import { checkMemberTarget, resolveCallTimeoutMs } from "./options.js";
 import { RejectionThrottle } from "./refusal-pace.js";
 import type { Session } from "./session.js";
 import { convertStorageOrStateMachineError } from "./waiting.js";
@@ -142,7 +142,7 @@ export class Calls {
   propose(session: Session, given: BytesInput, options?: ProposalOptions): RequestState {
     const command = inputBytes(given, "command");
     if (session.isNoOp) return this.#proposeWithoutSession(session.shardId, command, options);
-    timeoutOf(options); // throws before the session changes
+    resolveCallTimeoutMs(options); // throws before the session changes
     const repeats = session.beginProposal(`${command.length}-${this.#env.crc32(command)}`);
     const { request, replica } = this.#open("propose", session.shardId, options);
     request.repeats = repeats;
@@ -156,7 +156,7 @@ export class Calls {
 
   /** Opens or closes the session. */
   proposeSession(session: Session, options?: CallOptions): RequestState {
-    timeoutOf(options);
+    resolveCallTimeoutMs(options);
     session.beginTransition();
     const { request, replica } = this.#open("propose", session.shardId, options);
     if (replica !== undefined)
@@ -236,13 +236,18 @@ export class Calls {
    * Like `lookup`, but returns a promise if the query has to wait in the replica's query queue. A queued query fails if
    * the replica stops meanwhile, because a restarted replica may have a state from before the read index.
    */
-  lookupInTurn(shardId: ShardId, query: unknown, limit: JobLimit, gate?: MemoryGate): unknown {
+  lookupInTurn(shardId: ShardId, query: unknown, limit: JobDeadline, gate?: QueryMemoryLimiter): unknown {
     const replica = this.running(shardId);
     const isImmediate = gate === undefined && (isOfObjects(replica, query) || replica.lookups.isFree);
     return isImmediate ? this.#lookup(replica, query) : this.#queueLookup(replica, query, limit, gate);
   }
 
-  #queueLookup(replica: Replica, query: unknown, limit: JobLimit, gate: MemoryGate | undefined): Promise<unknown> {
+  #queueLookup(
+    replica: Replica,
+    query: unknown,
+    limit: JobDeadline,
+    gate: QueryMemoryLimiter | undefined,
+  ): Promise<unknown> {
     const find = (): unknown => {
       if (!replica.working) throw replica.whyNotWorking();
       return this.#lookup(replica, query);
@@ -293,7 +298,8 @@ export class Calls {
       return request;
     }
     const runs = replica?.replicaId === replicaId;
-    const stopped = () => this.#engine.exclusively(shardId, (ports) => compactStopped(ports, { shardId, replicaId }));
+    const stopped = () =>
+      this.#engine.exclusively(shardId, (ports) => compactStoppedReplica(ports, { shardId, replicaId }));
     const compacted = runs ? replica.snapshotter.compact() : stopped();
     this.#settleWith(request, compacted);
     return request;
@@ -311,7 +317,7 @@ export class Calls {
 
   /** Reads a range of the replica's log. Reading changes nothing, so a timeout has the outcome `rejected`. */
   async queryLog(shardId: ShardId, range: LogRange, options?: CallOptions): Promise<LogQueryResult> {
-    checkRange(range);
+    checkLogQueryRange(range);
     const { request, replica } = this.#open("logQuery", shardId, options);
     let answer: LogQueryResult | undefined;
     if (replica !== undefined) {
@@ -328,7 +334,7 @@ export class Calls {
         );
       }
     }
-    await completed(request);
+    await awaitRequestCompletion(request);
     if (answer === undefined) throw new OpError("DL_ERR_INTERNAL", "the log query returned no result");
     return answer;
   }
@@ -344,7 +350,7 @@ export class Calls {
         `configChangeIndex is ${String(configChangeIndex)}, expected a non-negative integer`,
       );
     }
-    if (kind !== "remove") checkTarget(target);
+    if (kind !== "remove") checkMemberTarget(target);
     const expectedConfigChangeIndex = configChangeIndex;
     const change: ConfigChange = { kind, replicaId, target, expectedConfigChangeIndex, bootstrap: false };
     const { request, replica } = this.#open("configChange", shardId, options);
@@ -395,17 +401,19 @@ export class Calls {
   checkPromotion(shardId: ShardId, policy: AutoPromote): void {
     const { config, raft } = this.running(shardId);
     const refusal = config.managed
-      ? managedError(shardId)
-      : checkPromotionLag(completePolicy("autoPromote", policy), config);
+      ? managedShardPromotionError(shardId)
+      : checkPromotionLag(completePromotionPolicy("autoPromote", policy), config);
     if (refusal !== undefined) throw refusal;
     if (raft.role !== "leader") throw notLeaderError(raft);
   }
 
   promote(shardId: ShardId, replicaId: ReplicaId, policy: AutoPromote, options?: CallOptions): RequestState {
-    const full = completePolicy("policy", policy);
+    const full = completePromotionPolicy("policy", policy);
     const { request, replica } = this.#open("promotion", shardId, { timeoutMs: full.timeoutMs, ...options });
     if (replica === undefined) return request;
-    const refusal = replica.config.managed ? managedError(shardId) : checkPromotionLag(full, replica.config);
+    const refusal = replica.config.managed
+      ? managedShardPromotionError(shardId)
+      : checkPromotionLag(full, replica.config);
     this.#engine.watch(request);
     this.#refuse(request, refusal ?? replica.askLeader((requests) => requests.promote(request, replicaId, full)));
     return request;
@@ -431,7 +439,7 @@ export class Calls {
       const { raft } = this.running(shardId);
       const { term } = raft;
       if (raft.role !== "leader") throw notLeaderError(raft);
-      await completed(this.read(shardId, options));
+      await awaitRequestCompletion(this.read(shardId, options));
       if (raft.role !== "leader" || raft.term !== term) throw notLeaderError(raft);
       return term;
     } catch (error) {
@@ -449,7 +457,7 @@ export class Calls {
   }
 
   #request(kind: RequestKind, shardId: ShardId, options?: ProposalOptions, count = 1): RequestState {
-    const timeoutMs = timeoutOf(options);
+    const timeoutMs = resolveCallTimeoutMs(options);
     const request = new RequestState(kind, shardId, this.#env.now() + timeoutMs, count);
     request.timeoutMs = timeoutMs;
     request.notifyCommit = options?.notifyCommit ?? false;
@@ -473,9 +481,9 @@ export class Calls {
 }
 
 /** Waits for the request. Unless its outcome is `completed`, throws the outcome's OpError. */
-export async function completed(request: RequestState): Promise<{ readonly index: number }> {
+export async function awaitRequestCompletion(request: RequestState): Promise<{ readonly index: number }> {
   const outcome = await request.completed;
-  if (outcome.code !== "completed") throw errorOf(outcome);
+  if (outcome.code !== "completed") throw requestErrorOf(outcome);
   return outcome;
 }
 
@@ -485,7 +493,7 @@ export async function completed(request: RequestState): Promise<{ readonly index
  * together. Under lasting overload the queue still cannot grow forever: once earlier reads have waited for most of the
  * default timeout, the queue refuses a new read if the expected wait is too long.
  */
-export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobLimit {
+export function queryDeadlineOptions(request: RequestState, options: CallOptions | undefined): JobDeadline {
   const { deadlineMs, timeoutMs } = request;
   return { deadlineMs, timeoutMs, signal: options?.signal, isAdmissionOnly: options?.timeoutMs === undefined };
 }
@@ -510,7 +518,7 @@ function ownCommand(replica: Replica, request: RequestState, command: Uint8Array
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {
-  return outcome.code === "completed" ? undefined : errorOf(outcome);
+  return outcome.code === "completed" ? undefined : requestErrorOf(outcome);
 }
 
 function asOpError(error: unknown, what: string): OpError {

@@ -3,8 +3,8 @@
  * values. An unknown field only causes a warning, because callers may pass an object that holds more than the options.
  */
 
-import { invalidConfig, mismatch } from "../../shared/input/arguments.js";
-import { isSocketAddress } from "../../shared/input/host-port.js";
+import { describeMismatch, invalidConfig } from "../../shared/input/arguments.js";
+import { isUnixSocketAddress } from "../../shared/input/host-port.js";
 import {
   ignoredOptionWarning,
   type OptionNames,
@@ -16,7 +16,7 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { isHostId } from "../datadir/host-dir.js";
 import { checkAddress, type HostLimits, type MasterLink, type NodeHostOptions, type PortFactories } from "./options.js";
-import { warn } from "./warn.js";
+import { logOrEmitWarning } from "./warn.js";
 
 /**
  * The lowest snapshot rate limit, in bytes per second. At a lower rate, one chunk takes so long that the receiver
@@ -86,7 +86,7 @@ const FACTORY_OPTIONS: OptionNames<PortFactories> = {
 };
 
 /** Validates the options. Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
-export function checkOptions(options: NodeHostOptions): void {
+export function checkNodeHostOptions(options: NodeHostOptions): void {
   if (!isObject(options)) bad("options", options, "an object with raftAddress and dataDir");
   const unknown = [
     ...unknownFields("", options, OPTIONS),
@@ -102,7 +102,7 @@ export function checkOptions(options: NodeHostOptions): void {
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {
     const address = options[name];
-    if (address !== undefined && !(name === "apiAddress" && isSocketAddress(address))) checkAddress(name, address);
+    if (address !== undefined && !(name === "apiAddress" && isUnixSocketAddress(address))) checkAddress(name, address);
   }
   if (!isName(options.dataDir)) bad("dataDir", options.dataDir, "a directory");
   if (options.walDir !== undefined && !isName(options.walDir)) bad("walDir", options.walDir, "a directory");
@@ -127,7 +127,7 @@ export function checkOptions(options: NodeHostOptions): void {
 }
 
 function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
-  warn(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
+  logOrEmitWarning(logger, { option: field.name }, ignoredOptionWarning("NodeHost.open", field));
 }
 
 /** Checks the TLS options. For files it checks only the names: their content is checked when they are opened. */
@@ -280,5 +280,5 @@ function hasMethods(value: object, names: readonly string[]): boolean {
 }
 
 function bad(name: string, value: unknown, expected: string): never {
-  throw invalidConfig(mismatch(name, value, expected));
+  throw invalidConfig(describeMismatch(name, value, expected));
 }

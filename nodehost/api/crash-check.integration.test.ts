@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger, type Timers } from "../../shared/env/env.js";
-import { CHECK_DATA } from "../../shared/types/storage.js";
+import { VERIFY_CHECKSUMS } from "../../shared/types/storage.js";
 import { Hosts, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
 import { KvDisk } from "../apps/kv-disk/kv-disk.js";
@@ -19,7 +19,7 @@ class Crashed extends KvDisk {
     return !this.#isChecked;
   }
 
-  override async [CHECK_DATA](signal: AbortSignal): Promise<void> {
+  override async [VERIFY_CHECKSUMS](signal: AbortSignal): Promise<void> {
     await new Promise<void>((resolve) => {
       this.pass = resolve;
       signal.addEventListener("abort", () => resolve());

@@ -5,14 +5,14 @@ import { noMetrics, pause } from "../../shared/env/env.js";
 import { SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import type { Replica } from "../engine/index.js";
 import { PeriodicDataCheck } from "./data-check.js";
-import type { DataVerdict } from "./data-reader.js";
+import type { DataCheckResult } from "./data-reader.js";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
 const INTERVAL_MS = 7 * HOUR_MS;
 
 /** A host with the shards 1 to 3. Reading one takes `readMs`. */
-async function rig(readMs: number, kindOf: (shardId: number) => DataVerdict["kind"] = () => "sound") {
+async function rig(readMs: number, kindOf: (shardId: number) => DataCheckResult["kind"] = () => "sound") {
   const cluster = new SimCluster({ hosts: 1 });
   const { env: base, files, dataDir } = cluster.newProcess(cluster.machine(0));
   const { world } = cluster;
@@ -33,7 +33,7 @@ async function rig(readMs: number, kindOf: (shardId: number) => DataVerdict["kin
       replica: (id: number) => replicas.find((r) => r.shardId === id),
     };
     const closed = new AbortController();
-    const read = async ({ shardId, rsm }: Replica): Promise<DataVerdict> => {
+    const read = async ({ shardId, rsm }: Replica): Promise<DataCheckResult> => {
       await pause(env.timers, readMs, closed.signal);
       if (closed.signal.aborted) return { kind: "unread", problem: "" };
       seen.reads.push(shardId);

@@ -11,7 +11,12 @@ import { type Env, type Gauge, pause } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import { type CheckProgress, NEVER_CHECKED, readCheckProgress, writeCheckProgress } from "../datadir/check-progress.js";
+import {
+  type DataCheckProgress,
+  NEVER_CHECKED,
+  readDataCheckProgress,
+  writeDataCheckProgress,
+} from "../datadir/check-progress.js";
 import type { Engine, Replica } from "../engine/index.js";
 import type { ReplicaDataVerifier } from "./data-reader.js";
 
@@ -42,7 +47,7 @@ export class PeriodicDataCheck {
   readonly #completed: Gauge;
   readonly #stopped = new AbortController();
   readonly #running: Promise<void>;
-  #progress: Omit<CheckProgress, "suspects"> = NEVER_CHECKED;
+  #progress: Omit<DataCheckProgress, "suspects"> = NEVER_CHECKED;
   /** Shards that were found damaged or could not be read, with the time of their next check. */
   readonly #suspects = new Map<ShardId, TimeMs>();
   /** The progress that was last stored on disk, as JSON. */
@@ -79,7 +84,7 @@ export class PeriodicDataCheck {
     const { env, files, dataDir, intervalMs } = this.#parts;
     const { signal } = this.#stopped;
     const settledMs = env.now() + this.#settleMs;
-    const { suspects, ...progress } = await readCheckProgress(files, dataDir);
+    const { suspects, ...progress } = await readDataCheckProgress(files, dataDir);
     this.#progress = progress;
     for (const shardId of suspects) this.#suspects.set(shardId, 0);
     this.#stored = JSON.stringify(this.#toStore);
@@ -155,7 +160,7 @@ export class PeriodicDataCheck {
     else this.#suspects.set(replica.shardId, env.now() + this.#settleMs);
   }
 
-  get #toStore(): CheckProgress {
+  get #toStore(): DataCheckProgress {
     return { ...this.#progress, suspects: [...this.#suspects.keys()] };
   }
 
@@ -166,7 +171,7 @@ export class PeriodicDataCheck {
     if (text === this.#stored) return;
     this.#stored = text;
     this.#storedMs = env.now();
-    await writeCheckProgress(files, dataDir, progress).catch((error: unknown) =>
+    await writeDataCheckProgress(files, dataDir, progress).catch((error: unknown) =>
       env.logger.warn({ error: errorText(error) }, "the progress of the check of the data was not stored"),
     );
   }

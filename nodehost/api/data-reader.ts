@@ -6,16 +6,16 @@
  * Invariant: a host reads one replica at a time.
  */
 import { type Counter, type Env, pause } from "../../shared/env/env.js";
-import { detailOf, errorText } from "../../shared/errors.js";
+import { errorDetailOf, errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index } from "../../shared/types/ids.js";
-import { CHECK_DATA } from "../../shared/types/storage.js";
+import { VERIFY_CHECKSUMS } from "../../shared/types/storage.js";
 import type { Replica } from "../engine/index.js";
-import { isDamage, type SnapshotStore } from "../rsm/index.js";
+import { isCorruptionError, type SnapshotStore } from "../rsm/index.js";
 
 /** The result of checking a replica's stored data against its checksums. */
-export interface DataVerdict {
+export interface DataCheckResult {
   /** "unread" means that the check could not finish, so the data may be intact. */
   readonly kind: "reading" | "sound" | "damaged" | "unread";
   /** Describes the problem. Empty unless `kind` is "damaged" or "unread". */
@@ -26,11 +26,11 @@ interface CheckedMachine {
   /**
    * Verifies the stored data. Rejects with DL_ERR_LOGDB_CORRUPT for damage. Other errors say nothing about the data.
    */
-  [CHECK_DATA]?(signal: AbortSignal): Promise<void>;
+  [VERIFY_CHECKSUMS]?(signal: AbortSignal): Promise<void>;
 }
 
-const HEALTHY: DataVerdict = { kind: "sound", problem: "" };
-const READING: DataVerdict = { kind: "reading", problem: "" };
+const HEALTHY: DataCheckResult = { kind: "sound", problem: "" };
+const READING: DataCheckResult = { kind: "reading", problem: "" };
 
 /** Checks the stored data of replicas against its checksums, one replica at a time. */
 export class ReplicaDataVerifier {
@@ -41,7 +41,7 @@ export class ReplicaDataVerifier {
   readonly #failures: Counter;
   readonly #closed = new AbortController();
   /** For each replica, the last check that a scrub requested, with the index of the scrub's log entry (`markState`). */
-  readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataVerdict }>();
+  readonly #scrubs = new WeakMap<Replica, { readonly index: Index; verdict: DataCheckResult }>();
   #queue: Promise<unknown> = Promise.resolve();
 
   constructor(env: Env, snapshots: SnapshotStore, slicer: TimeSlicer) {
@@ -59,7 +59,7 @@ export class ReplicaDataVerifier {
   /**
    * Queues a check of the replica's data. Never rejects. Damage is also reported to the replica, which gets repaired.
    */
-  read(replica: Replica): Promise<DataVerdict> {
+  read(replica: Replica): Promise<DataCheckResult> {
     const verdict = this.#queue.then(() => this.#read(replica));
     this.#queue = verdict;
     return verdict;
@@ -70,7 +70,7 @@ export class ReplicaDataVerifier {
    * with `markState`, and `index` is the index of that entry. The data is read only once per such entry, however often
    * the scrub polls. So only a caller that is allowed to call `markState` can cause this disk load.
    */
-  poll(replica: Replica, index: Index): DataVerdict {
+  poll(replica: Replica, index: Index): DataCheckResult {
     const { rsm } = replica;
     if (rsm.damage !== undefined) return { kind: "damaged", problem: rsm.damage.what };
     const known = this.#scrubs.get(replica);
@@ -91,7 +91,7 @@ export class ReplicaDataVerifier {
     await this.#queue;
   }
 
-  async #read(replica: Replica): Promise<DataVerdict> {
+  async #read(replica: Replica): Promise<DataCheckResult> {
     const { shardId, replicaId } = replica;
     try {
       const ofStore = await this.#readStore(replica);
@@ -104,19 +104,19 @@ export class ReplicaDataVerifier {
     }
   }
 
-  async #readStore({ rsm, working }: Replica): Promise<DataVerdict | undefined> {
+  async #readStore({ rsm, working }: Replica): Promise<DataCheckResult | undefined> {
     const machine: CheckedMachine = rsm.machine ?? {};
     try {
       if (!working) throw new Error("the replica is stopped");
-      if (rsm.damage === undefined) await machine[CHECK_DATA]?.(this.#closed.signal);
+      if (rsm.damage === undefined) await machine[VERIFY_CHECKSUMS]?.(this.#closed.signal);
     } catch (error) {
-      if (!isDamage(error)) throw error;
+      if (!isCorruptionError(error)) throw error;
       rsm.noteDamage?.(error);
     }
     return rsm.damage && { kind: "damaged", problem: rsm.damage.what };
   }
 
-  async #readSnapshot({ snapshotter, config }: Replica): Promise<DataVerdict | undefined> {
+  async #readSnapshot({ snapshotter, config }: Replica): Promise<DataCheckResult | undefined> {
     const meta = snapshotter.newest;
     // A witness has no files.
     if (meta === undefined || config.isWitness) return undefined;
@@ -131,10 +131,10 @@ export class ReplicaDataVerifier {
     } catch (error) {
       // Ignore the error if a newer snapshot has replaced this one in the meantime, because its file may be gone.
       if (meta !== snapshotter.newest) return undefined;
-      if (!isDamage(error)) throw error;
+      if (!isCorruptionError(error)) throw error;
       this.#damagedSnapshots.add(1);
       snapshotter.replace(meta, errorText(error));
-      return { kind: "damaged", problem: `${detailOf(error)}; the snapshot is saved again` };
+      return { kind: "damaged", problem: `${errorDetailOf(error)}; the snapshot is saved again` };
     }
   }
 }

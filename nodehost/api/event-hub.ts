@@ -9,7 +9,7 @@ import type { Logger, TimerHandle, Timers } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
-import { WaitingIterator } from "../../shared/waiting-iterator.js";
+import { PullIterator } from "../../shared/waiting-iterator.js";
 import type {
   ConnectionEvent,
   DirectoryRefusedEvent,
@@ -139,14 +139,14 @@ class BoundedQueue {
 /** Events for one reader: `for await (const event of host.observe(…))`. End it with `break` or `close`. */
 export class EventObserver implements AsyncIterableIterator<HostEvent> {
   readonly #queue: BoundedQueue;
-  readonly #reader: WaitingIterator<HostEvent>;
+  readonly #reader: PullIterator<HostEvent>;
   #observed = 0;
 
   /** @internal Use `observe`. */
   constructor(capacity: number, leave: (self: EventObserver) => void) {
     this.#queue = new BoundedQueue(capacity);
     const take = (): HostEvent | undefined => this.#queue.shift();
-    this.#reader = new WaitingIterator(take, () => leave(this));
+    this.#reader = new PullIterator(take, () => leave(this));
   }
 
   /** Number of events that matched the filters. */

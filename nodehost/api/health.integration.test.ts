@@ -1,7 +1,7 @@
 /** Metrics of a host, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
 import { type NodeHost, VERSION } from "../index.js";
 
@@ -32,7 +32,7 @@ test("latencies, queues, log, network and events are counted, and replicas only 
   assert.ok(grew("drumline_log_appends_total") >= 20);
   assert.ok(grew("drumline_transport_message_send_success_total") >= 40);
   assert.deepEqual([of("drumline_replicas"), of("drumline_leaders"), of("drumline_replicas_faulty")], [1, 1, 0]);
-  const build = `drumline_build_info{version="${VERSION}",level="${FEATURE_LEVEL}"}`;
+  const build = `drumline_build_info{version="${VERSION}",level="${FEATURE_LEVEL_MAX}"}`;
   assert.equal(of(build), 1);
   assert.deepEqual([of("drumline_open_proposals"), of("drumline_apply_lag_entries")], [0, 0]);
   assert.ok(of("drumline_events_delivered_total") > 0);

@@ -4,9 +4,9 @@
  *
  * If Dragonboat has the same metric, we use Dragonboat's name for it, with a different prefix.
  */
-import { setBuildInfo } from "../../shared/env/build-info.js";
+import { setBuildInfoMetric } from "../../shared/env/build-info.js";
 import type { MetricLabels } from "../../shared/env/env.js";
-import { REFUSAL_CAUSES } from "../../shared/types/capacity.js";
+import { WRITE_REFUSAL_CAUSES } from "../../shared/types/capacity.js";
 import { VERSION } from "../../shared/version.js";
 import type { Replica } from "../engine/index.js";
 import type { Parts } from "./parts.js";
@@ -26,7 +26,7 @@ export class HostMetricsRenderer {
 
   text(shardMetrics: boolean): string {
     const { engine, metrics, env } = this.#parts;
-    setBuildInfo(env.metrics, VERSION);
+    setBuildInfoMetric(env.metrics, VERSION);
     const replicas = [...engine.replicas()];
     this.#ofReplicas(replicas);
     this.#ofLog();
@@ -58,7 +58,7 @@ export class HostMetricsRenderer {
       unchecked,
     );
     const causes = replicas.map(({ refusal }) => refusal?.cause);
-    for (const cause of REFUSAL_CAUSES) {
+    for (const cause of WRITE_REFUSAL_CAUSES) {
       const count = causes.filter((one) => one === cause).length;
       this.#set("drumline_replicas_refusing_writes", "Replicas that refuse writes, by cause", count, { cause });
     }

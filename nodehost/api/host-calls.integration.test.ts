@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { APPS, KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../apps/index.js";
 import { type HostEvent, type HostEventType, isTempError, noOpSession, OpError } from "../index.js";
 import type { App, StateMachine } from "../rsm/index.js";
 
@@ -268,7 +268,7 @@ test("waitReady: resolves when a read can be served; permanent obstacles reject 
   await world.run(1_000);
   network.heal();
   await world.until(caughtUp);
-  const answer = cluster.host(behind).staleRead(SHARD, encodeKvQuery({ op: "get", key: kvBytes("late") }));
+  const answer = cluster.host(behind).staleRead(SHARD, encodeKvQuery({ op: "get", key: encodeKvText("late") }));
   assert.ok(answer instanceof Uint8Array && decodeKvAnswer(answer).found);
   await cluster.close();
 });
@@ -285,7 +285,7 @@ test("a node user serves one start of a replica, and reports when that has ended
   assert.equal((await world.until(user.proposeBatch([kvPut("b", "1")]).completed)).code, "completed");
   const session = await world.until(host.syncGetSession(SHARD));
   await world.until(user.syncPropose(session, kvPut("c", "1")));
-  const query = encodeKvQuery({ op: "get", key: kvBytes("b") });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText("b") });
   const answer = await world.until(user.syncRead(query));
   assert.ok(answer instanceof Uint8Array && decodeKvAnswer(answer).found);
   assert.ok(user.staleRead(query) instanceof Uint8Array);

@@ -7,7 +7,7 @@ import type { MetricFamily } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
-import type { JobLimit, MemoryGate } from "../../shared/scheduling/shard-queue.js";
+import type { JobDeadline, QueryMemoryLimiter } from "../../shared/scheduling/shard-queue.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -20,13 +20,13 @@ import {
   type Engine,
   type EngineStats,
   type ExpectedLog,
-  errorOf,
   forceSoleMember,
   type LeaderUpdate,
   type LogQueryResult,
   type ReloadableConfig,
   type ReplicaConfig,
   type RequestState,
+  requestErrorOf,
   type SnapshotOptions,
 } from "../engine/index.js";
 import type { HostFeatureLevel } from "../peers/host-level.js";
@@ -40,8 +40,8 @@ import type {
 } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
-import { Calls, completed, queryDeadlineOptions } from "./calls.js";
-import type { DataVerdict } from "./data-reader.js";
+import { awaitRequestCompletion, Calls, queryDeadlineOptions } from "./calls.js";
+import type { DataCheckResult } from "./data-reader.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { createSnapshotExporter, type ExportPart, type PinnedState, pinState, streamExport } from "./exporter.js";
 import { HostMetricsRenderer } from "./health.js";
@@ -57,27 +57,27 @@ import {
 } from "./info.js";
 import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
-import { type NodeHostOptions, timeoutOf } from "./options.js";
+import { type NodeHostOptions, resolveCallTimeoutMs } from "./options.js";
 import type { Parts } from "./parts.js";
 import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
-import { type CreateChildrenRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
+import { type CreateChildReplicasRequest, type ObjectShardSplitter, storeChildReplicas } from "./split-children.js";
 import {
   appStateMachineSpec,
-  checkStart,
+  checkReplicaStartArgs,
   concurrentStateMachineSpec,
   memoryStateMachineSpec,
   onDiskStateMachineSpec,
-  type ReplicaStart,
+  type ReplicaStartArgs,
   readStoredStartSpec,
   startReplica,
-  WITNESS,
+  WITNESS_STATE_MACHINE_SPEC,
 } from "./starts.js";
 import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { type ShardStats, shardStats } from "./stats.js";
-import { Uploads } from "./uploads.js";
+import { SnapshotUploadStore } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
-import { awaitWithinTimeout, cancellable } from "./waiting.js";
+import { awaitWithinTimeout, runCancellable } from "./waiting.js";
 
 /**
  * Before an export, a replica requests a read index, so that the export has all acknowledged writes. This constant is
@@ -135,13 +135,13 @@ export abstract class HostCalls {
   /** @internal */
   readonly clock: HostClock;
   /** @internal */
-  readonly uploads: Uploads;
+  readonly uploads: SnapshotUploadStore;
 
   protected constructor(parts: Parts, options: NodeHostOptions) {
     this.parts = parts;
     this.#options = options;
     this.#health = new HostMetricsRenderer(parts);
-    this.uploads = new Uploads(parts.files, options.dataDir, () => parts.env.now());
+    this.uploads = new SnapshotUploadStore(parts.files, options.dataDir, () => parts.env.now());
     this.clock = parts.clock;
     this.calls = new Calls(parts.engine, parts.env, createSnapshotExporter(parts));
     this.#watches = new StateWatches(this.calls, parts.env, parts.engine.slicer);
@@ -195,7 +195,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
-    const machine = factory === undefined ? WITNESS : memoryStateMachineSpec(factory, config);
+    const machine = factory === undefined ? WITNESS_STATE_MACHINE_SPEC : memoryStateMachineSpec(factory, config);
     return this.#start({ initialMembers, join, config, ...machine }, options);
   }
 
@@ -341,7 +341,7 @@ export abstract class HostCalls {
   }
   /** Like `requestCompaction`, but resolves to the index. */
   async syncRequestCompaction(shardId: ShardId, replicaId: ReplicaId, options?: CallOptions): Promise<number> {
-    return (await completed(this.requestCompaction(shardId, replicaId, options))).index;
+    return (await awaitRequestCompletion(this.requestCompaction(shardId, replicaId, options))).index;
   }
 
   /**
@@ -449,19 +449,19 @@ export abstract class HostCalls {
 
   /** Like `requestAddReplica`; resolves when the change is applied here. */
   async syncRequestAddReplica(...args: Parameters<HostCalls["requestAddReplica"]>): Promise<void> {
-    await completed(this.requestAddReplica(...args));
+    await awaitRequestCompletion(this.requestAddReplica(...args));
   }
   /** Like `requestAddNonVoting`; resolves when the change is applied here. */
   async syncRequestAddNonVoting(...args: Parameters<HostCalls["requestAddNonVoting"]>): Promise<void> {
-    await completed(this.requestAddNonVoting(...args));
+    await awaitRequestCompletion(this.requestAddNonVoting(...args));
   }
   /** Like `requestAddWitness`; resolves when the change is applied here. */
   async syncRequestAddWitness(...args: Parameters<HostCalls["requestAddWitness"]>): Promise<void> {
-    await completed(this.requestAddWitness(...args));
+    await awaitRequestCompletion(this.requestAddWitness(...args));
   }
   /** Like `requestDeleteReplica`; resolves when the change is applied here. */
   async syncRequestDeleteReplica(...args: Parameters<HostCalls["requestDeleteReplica"]>): Promise<void> {
-    await completed(this.requestDeleteReplica(...args));
+    await awaitRequestCompletion(this.requestDeleteReplica(...args));
   }
 
   /** Like `requestLeaderTransfer`; resolves to the new leader: the target, or another voter that won the election. */
@@ -469,7 +469,7 @@ export abstract class HostCalls {
     ...args: Parameters<HostCalls["requestLeaderTransfer"]>
   ): Promise<{ readonly leaderId: ReplicaId; readonly term: number }> {
     const outcome = await this.requestLeaderTransfer(...args).completed;
-    if (outcome.leader === undefined) throw errorOf(outcome);
+    if (outcome.leader === undefined) throw requestErrorOf(outcome);
     return outcome.leader;
   }
 
@@ -497,14 +497,14 @@ export abstract class HostCalls {
    */
   async syncGetSession(shardId: ShardId, options?: CallOptions): Promise<Session> {
     const session = this.newSession(shardId);
-    await completed(this.proposeSession(session, options));
+    await awaitRequestCompletion(this.proposeSession(session, options));
     return session;
   }
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
   async syncCloseSession(session: Session, options?: CallOptions): Promise<void> {
     if (!session.isClosing) session.prepareForUnregister();
-    await completed(this.proposeSession(session, options));
+    await awaitRequestCompletion(this.proposeSession(session, options));
   }
 
   /**
@@ -537,7 +537,7 @@ export abstract class HostCalls {
   /** Resolves to the result of the state machine when the command is applied. Rejects with an OpError. */
   async syncPropose(session: Session, command: BytesInput, options?: CallOptions): Promise<Result> {
     const outcome = await this.propose(session, command, options).completed;
-    if (outcome.result === undefined) throw errorOf(outcome);
+    if (outcome.result === undefined) throw requestErrorOf(outcome);
     return outcome.result;
   }
 
@@ -566,12 +566,12 @@ export abstract class HostCalls {
     const cold = this.prefetchQuery(shardId, query);
     if (cold !== undefined) await cold;
     const request = this.readIndex(shardId, options);
-    await completed(request);
+    await awaitRequestCompletion(request);
     return this.calls.lookupInTurn(shardId, query, queryDeadlineOptions(request, options));
   }
 
   /** See `Calls.lookupInTurn`. @internal */
-  lookupInTurn(shardId: ShardId, query: unknown, limit: JobLimit, gate?: MemoryGate): unknown {
+  lookupInTurn(shardId: ShardId, query: unknown, limit: JobDeadline, gate?: QueryMemoryLimiter): unknown {
     return this.calls.lookupInTurn(shardId, query, limit, gate);
   }
 
@@ -659,12 +659,12 @@ export abstract class HostCalls {
    * applied since the last one.
    */
   async syncRequestSnapshot(shardId: ShardId, snapshot?: SnapshotOptions, options?: CallOptions): Promise<number> {
-    return (await completed(this.requestSnapshot(shardId, snapshot, options))).index;
+    return (await awaitRequestCompletion(this.requestSnapshot(shardId, snapshot, options))).index;
   }
 
   /** Captures a state that includes every write acknowledged before the call, for a later export. @internal */
   async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedState> {
-    await completed(this.readIndex(shardId, options));
+    await awaitRequestCompletion(this.readIndex(shardId, options));
     return await pinState(this.parts, this.calls.running(shardId));
   }
 
@@ -677,7 +677,7 @@ export abstract class HostCalls {
   async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
     const replica = this.calls.running(shardId);
     if (!replica.working) throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} does not work`);
-    await completed(this.readIndex(shardId, { timeoutMs: EXPORT_READ_MS })).catch((error: unknown) => {
+    await awaitRequestCompletion(this.readIndex(shardId, { timeoutMs: EXPORT_READ_MS })).catch((error: unknown) => {
       this.parts.env.logger.warn({ shardId, error: errorText(error) }, "a backup may lack the latest writes");
     });
     yield* streamExport(this.parts, replica);
@@ -687,7 +687,7 @@ export abstract class HostCalls {
 
   /** Linearizable read of the shard's membership. */
   async syncGetShardMembership(shardId: ShardId, options?: CallOptions): Promise<Membership> {
-    await completed(this.readIndex(shardId, options));
+    await awaitRequestCompletion(this.readIndex(shardId, options));
     return this.calls.running(shardId).rsm.membership;
   }
 
@@ -711,7 +711,7 @@ export abstract class HostCalls {
    * guarantees less: it does not wait for proposals that are still open.
    */
   async barrier(shardId: ShardId, options?: CallOptions): Promise<number> {
-    return (await completed(this.calls.barrier(shardId, options))).index;
+    return (await awaitRequestCompletion(this.calls.barrier(shardId, options))).index;
   }
 
   /**
@@ -719,7 +719,7 @@ export abstract class HostCalls {
    * applied here. Each state machine runs `getHash` once for the entry, between two updates.
    */
   async markState(shardId: ShardId, options?: CallOptions): Promise<Index> {
-    return (await completed(this.calls.mark(shardId, options))).index;
+    return (await awaitRequestCompletion(this.calls.mark(shardId, options))).index;
   }
 
   /**
@@ -734,7 +734,7 @@ export abstract class HostCalls {
    * Starts a check of the local replica's stored data, once per `markState` index, and returns the verdict so far. A
    * scrub polls this method. @internal
    */
-  readDataAt(shardId: ShardId, index: Index): DataVerdict {
+  readDataAt(shardId: ShardId, index: Index): DataCheckResult {
     return this.parts.reader.poll(this.calls.found(shardId), index);
   }
 
@@ -805,7 +805,7 @@ export abstract class HostCalls {
   }
 
   /** Stores the local replicas of the new shards of a split, without starting them. @internal */
-  storeChildren(objects: ObjectShardSplitter, request: CreateChildrenRequest): Promise<void> {
+  storeChildren(objects: ObjectShardSplitter, request: CreateChildReplicasRequest): Promise<void> {
     return storeChildReplicas(this.parts, objects, request);
   }
 
@@ -875,7 +875,7 @@ export abstract class HostCalls {
    * not move leaderships back.
    */
   drain(options?: CallOptions): Promise<DrainResult> {
-    const endMs = this.parts.env.now() + timeoutOf(options);
+    const endMs = this.parts.env.now() + resolveCallTimeoutMs(options);
     return this.#engine.drain.begin(endMs, options?.signal);
   }
   /** Ends `drain`: replicas here may be elected again. Leaderships do not move back automatically. */
@@ -887,10 +887,10 @@ export abstract class HostCalls {
     return this.#engine.drain.on;
   }
 
-  async #start(start: ReplicaStart, options: CallOptions | undefined): Promise<void> {
+  async #start(start: ReplicaStartArgs, options: CallOptions | undefined): Promise<void> {
     const { env } = this.parts;
-    checkStart(start);
-    await cancellable(env, options, `start of shard ${start.config.shardId}`, (signal) =>
+    checkReplicaStartArgs(start);
+    await runCancellable(env, options, `start of shard ${start.config.shardId}`, (signal) =>
       startReplica(this.parts, { ...start, signal }),
     );
   }
@@ -898,7 +898,7 @@ export abstract class HostCalls {
   async #stop(shardId: ShardId, replicaId: ReplicaId | undefined, options: CallOptions | undefined): Promise<void> {
     const { env, leaders } = this.parts;
     await awaitWithinTimeout(env, options, `stop of shard ${shardId}`, async () => {
-      const requeued = this.#objects?.requeueEffects?.(shardId, replicaId, timeoutOf(options));
+      const requeued = this.#objects?.requeueEffects?.(shardId, replicaId, resolveCallTimeoutMs(options));
       if (requeued !== undefined) await requeued;
       await this.#engine.stopReplica(shardId, replicaId);
       leaders.forget(shardId);

@@ -11,7 +11,7 @@ import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import {
   type HostId,
   type Index,
@@ -22,8 +22,8 @@ import {
   type Term,
 } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { EXPORTED_SNAPSHOT, type ExportDescription, readExport } from "../datadir/exported.js";
-import type { StoppedShard } from "../engine/index.js";
+import { EXPORT_SNAPSHOT_FILE, type ExportDescription, readExportDescription } from "../datadir/exported.js";
+import type { StoppedShardStorage } from "../engine/index.js";
 import { readChunks, readSnapshotHeader } from "../rsm/index.js";
 import { checkMembers } from "./options.js";
 
@@ -74,7 +74,7 @@ export interface ImportPlan {
 }
 
 /** The stopped shard on this host into which a snapshot is imported. */
-export interface ImportDestination extends StoppedShard {
+export interface ImportDestination extends StoppedShardStorage {
   readonly files: Files;
   readonly hostId: HostId;
 }
@@ -124,8 +124,8 @@ export function plannedImportReport(
 export async function planImport(files: Files, crc32: Crc32, options: ImportedReplica): Promise<ImportPlan> {
   const { from, members, replicaId } = options;
   checkMembers("members", members);
-  const description = await readExport(files, from);
-  const header = await readSnapshotHeader(files, path.join(from, EXPORTED_SNAPSHOT), crc32);
+  const description = await readExportDescription(files, from);
+  const header = await readSnapshotHeader(files, path.join(from, EXPORT_SNAPSHOT_FILE), crc32);
   for (const field of ["shardId", "index", "term"] as const) {
     if (header[field] === description[field]) continue;
     const what = `${from}: ${field} is ${header[field]} in the snapshot, ${description[field]} in its description`;
@@ -133,13 +133,13 @@ export async function planImport(files: Files, crc32: Crc32, options: ImportedRe
   }
   const before = header.membership;
   const used = usedReplicaIds(before);
-  if (!members.has(replicaId)) throw invalid(`replica ${replicaId} is not among the members given`);
+  if (!members.has(replicaId)) throw invalidArgument(`replica ${replicaId} is not among the members given`);
   for (const [id, target] of members) {
-    if (used.has(id)) throw invalid(`replica id ${id} was used before; take ids above ${Math.max(...used)}`);
-    if (target.trim() === "") throw invalid(`replica ${id} has no target`);
+    if (used.has(id)) throw invalidArgument(`replica id ${id} was used before; take ids above ${Math.max(...used)}`);
+    if (target.trim() === "") throw invalidArgument(`replica ${id} has no target`);
   }
   const targets = new Set([...members.values()].map((target) => target.trim().toLowerCase()));
-  if (targets.size !== members.size) throw invalid("two members have the same target");
+  if (targets.size !== members.size) throw invalidArgument("two members have the same target");
   const after: Membership = {
     lineage: Math.max(before.lineage + 1, options.lineage ?? 0),
     configChangeIndex: before.configChangeIndex,
@@ -188,7 +188,7 @@ async function land(place: ImportDestination, options: ImportedReplica, plan: Im
   const { shardId, kind, app, index, term, sizeBytes } = plan.description;
   const { replicaId } = options;
   const meta = { shardId, replicaId, index, term, sizeBytes, directory: "", membership: plan.after };
-  const chunks = readChunks(place.files, path.join(options.from, EXPORTED_SNAPSHOT), CHUNK_BYTES);
+  const chunks = readChunks(place.files, path.join(options.from, EXPORT_SNAPSHOT_FILE), CHUNK_BYTES);
   const stored = await place.snapshots.receive({ replicaId, onDisk: kind === "onDisk" }, meta, chunks);
   const initial = { ...plan.after, voters: new Map() };
   const config = JSON.stringify({ ...JSON.parse(plan.description.config), shardId, replicaId });

@@ -1,11 +1,11 @@
 /** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
 export { type DataPlace, dataPaths } from "../datadir/data-paths.js";
 export {
-  EXPORTED_DESCRIPTION,
-  EXPORTED_SNAPSHOT,
+  EXPORT_DESCRIPTION_FILE,
+  EXPORT_SNAPSHOT_FILE,
   type ExportDescription,
-  parseExport,
-  readExport,
+  parseExportDescription,
+  readExportDescription,
   writeExport,
 } from "../datadir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
@@ -18,5 +18,5 @@ export {
   plannedImportReport,
   usedReplicaIds,
 } from "./import-replica.js";
-export { checkMembers, checkTarget, type NodeHostOptions } from "./options.js";
+export { checkMembers, checkMemberTarget, type NodeHostOptions } from "./options.js";
 export { uploadPlaceholderPath } from "./uploads.js";

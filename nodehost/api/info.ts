@@ -1,7 +1,7 @@
 /** Information about a host and its replicas, for callers and for reports to masters. */
 import type { ClusterInfo, LogInfo, MemberProgress, SilentPeer } from "../../shared/types/control.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
-import { roleOf, targetOf } from "../../shared/types/membership.js";
+import { memberAddressOf, roleOf } from "../../shared/types/membership.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { BrokenReplica, Engine, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
@@ -179,7 +179,7 @@ function peersOfLeaders(engine: Leaders): PeerOfLeaders[] {
     const { peers, membership } = replica.status();
     const timeoutMs = replica.electionTimeoutMs;
     for (const { replicaId, lastContactMs } of peers) {
-      const target = targetOf(membership, replicaId);
+      const target = memberAddressOf(membership, replicaId);
       if (target === undefined) continue;
       const peer = found.get(target) ?? { target, heardMs: engine.hosts.heardMs(target), timeoutMs };
       peer.heardMs = Math.max(peer.heardMs, lastContactMs);

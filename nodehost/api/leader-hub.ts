@@ -3,13 +3,13 @@
  * only the latest unread update of each shard is kept.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import { WaitingIterator } from "../../shared/waiting-iterator.js";
+import { PullIterator } from "../../shared/waiting-iterator.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
 interface Subscriber {
   readonly shardId: ShardId | undefined;
   readonly unread: Map<ShardId, LeaderUpdate>;
-  readonly reader: WaitingIterator<LeaderUpdate>;
+  readonly reader: PullIterator<LeaderUpdate>;
 }
 
 function push({ shardId, unread, reader }: Subscriber, update: LeaderUpdate): void {
@@ -19,7 +19,7 @@ function push({ shardId, unread, reader }: Subscriber, update: LeaderUpdate): vo
 }
 
 /** Keeps the latest leader update of each shard, and streams the changes to subscribers. */
-export class LeaderHub {
+export class LeaderUpdateHub {
   readonly #current = new Map<ShardId, LeaderUpdate>();
   readonly #subscribers = new Set<Subscriber>();
   #closed = false;
@@ -43,7 +43,7 @@ export class LeaderHub {
           if (first !== undefined) unread.delete(first.shardId);
           return first;
         };
-        const reader = new WaitingIterator(take, () => {
+        const reader = new PullIterator(take, () => {
           this.#subscribers.delete(subscriber);
           unread.clear();
         });

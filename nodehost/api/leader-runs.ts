@@ -12,7 +12,7 @@
 import { backoffMs } from "../../shared/backoff.js";
 import { type Counter, type Env, type Gauge, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { logFieldsOf } from "../../shared/text/thrown.js";
+import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Term } from "../../shared/types/ids.js";
 import type { Replica } from "../engine/index.js";
 import type { LeaderContext, WhileLeader } from "../rsm/index.js";
@@ -124,7 +124,7 @@ class Runner {
       this.update();
       // Libraries report an abort with many different errors. So once the signal has aborted, no error counts as a
       // failure.
-      if (context.signal.aborted) context.logger.debug(logFieldsOf(error), "whileLeader ended with its leadership");
+      if (context.signal.aborted) context.logger.debug(errorLogFields(error), "whileLeader ended with its leadership");
       else this.#retry(context, error, env.now() - startMs);
     } finally {
       meter.addRunning(-1);
@@ -137,7 +137,7 @@ class Runner {
     const retryInMs = backoffMs(RETRY_MS, RETRY_MS_MAX, this.#failures);
     this.#failures += 1;
     meter.errors.add(1);
-    logger.error({ ...logFieldsOf(error), retryInMs }, "whileLeader threw an error, and will be called again");
+    logger.error({ ...errorLogFields(error), retryInMs }, "whileLeader threw an error, and will be called again");
     this.#timer = env.timers.after(retryInMs, () => void this.#run(term));
     // Abort the signal, because the failed call may have left timers or other background work running.
     this.#abort();

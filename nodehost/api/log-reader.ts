@@ -19,7 +19,7 @@ import type { LogDb } from "../logdb/port.js";
 import type { CallOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
 import { DEFAULT_RTT_MS } from "./options.js";
-import { pauseOrCancel } from "./waiting.js";
+import { sleepUnlessCanceled } from "./waiting.js";
 
 const FOLLOW_BYTES = 1024 * 1024;
 
@@ -106,7 +106,7 @@ export class LogReader {
     for (let next = firstIndex; ; ) {
       const { firstIndex: first, lastIndex: last } = this.range();
       if (next >= last) {
-        await pauseOrCancel(env, rttMs, options.signal);
+        await sleepUnlessCanceled(env, rttMs, options.signal);
         continue;
       }
       const { code, entries } = await this.entries(next, last, FOLLOW_BYTES, options);

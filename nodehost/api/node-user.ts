@@ -7,11 +7,11 @@
 
 import type { BytesInput } from "../../shared/input/input-bytes.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { errorOf, type RequestState } from "../engine/index.js";
+import { type RequestState, requestErrorOf } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";
 import { copyIfBytes } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
-import { type Calls, completed, queryDeadlineOptions } from "./calls.js";
+import { awaitRequestCompletion, type Calls, queryDeadlineOptions } from "./calls.js";
 import { noOpSession, type Session } from "./session.js";
 
 /** Proposals and reads on one replica. The methods work like those of NodeHost with the same name. */
@@ -46,7 +46,7 @@ export class NodeUser {
   /** Like `NodeHost.syncPropose`. Pass `undefined` as `session` to propose without a session. */
   async syncPropose(session: Session | undefined, command: BytesInput, options?: CallOptions): Promise<Result> {
     const outcome = await this.propose(session, command, options).completed;
-    if (outcome.result === undefined) throw errorOf(outcome);
+    if (outcome.result === undefined) throw requestErrorOf(outcome);
     return outcome.result;
   }
 
@@ -66,7 +66,7 @@ export class NodeUser {
     const cold = this.#calls.prefetch(this.shardId, query);
     if (cold !== undefined) await cold;
     const request = this.readIndex(options);
-    await completed(request);
+    await awaitRequestCompletion(request);
     return this.#calls.lookupInTurn(this.shardId, query, queryDeadlineOptions(request, options));
   }
 

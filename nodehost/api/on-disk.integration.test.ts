@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { readWhole } from "../../shared/files/port.js";
+import { readWholeFile } from "../../shared/files/port.js";
 import { DiskKv, diskKvApp } from "../../test/sim/hosts/disk-kv.js";
 import {
   KV,
@@ -169,7 +169,7 @@ test("a new replica catches up by a stream; neither side stores a large file", a
     const directory = `/data/snapshots/${SHARD}-${number + 1}`;
     const { disk } = cluster.machine(number);
     for (const name of await world.until(disk.list(directory))) {
-      const file = await world.until(readWhole(disk, `${directory}/${name}/snapshot.dls`));
+      const file = await world.until(readWholeFile(disk, `${directory}/${name}/snapshot.dls`));
       assert.ok(file.length < 1_000, `${name} of host ${number} has ${file.length} bytes`);
     }
   }

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { type DiskKv, diskKvApp } from "../../test/sim/hosts/disk-kv.js";
 import { kvPut, SHARD, SimCluster, type SimClusterOptions } from "../../test/sim/hosts/sim-cluster.js";
 import { SimObjects, shardOf } from "../../test/sim/hosts/sim-objects.js";
-import { encodeKvQuery, kvBytes } from "../apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../apps/index.js";
 import { noOpSession, type ReplicaConfig } from "../index.js";
 import { defineObject } from "../objects.js";
 
 const ELECTION_MS = 200;
-const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
+const GET = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 const LARGE = "x".repeat(2_000);
 const FULL = { code: "DL_ERR_DISK_FULL", outcome: "rejected", retryable: true };
 

@@ -6,7 +6,7 @@ import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { formatForMessage, invalid, invalidConfig, mismatch } from "../../shared/input/arguments.js";
+import { describeMismatch, formatForMessage, invalidArgument, invalidConfig } from "../../shared/input/arguments.js";
 import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -169,7 +169,7 @@ export type RegistryFactory = (context: {
   readonly hostId: HostId;
 }) => Promise<AddressBook & { close?(): Promise<void> }>;
 
-export const DEFAULT_TIMEOUT_MS = 10_000;
+export const DEFAULT_CALL_TIMEOUT_MS = 10_000;
 export const DEFAULT_RTT_MS = 50;
 /** Default time limit of `close`. */
 export const CLOSE_TIMEOUT_MS = 60_000;
@@ -178,11 +178,11 @@ export const CLOSE_TIMEOUT_MS = 60_000;
 export function checkAddress(name: string, address: string): void {
   const given: unknown = address;
   if (typeof given === "string" && isAddress(given)) return;
-  throw new OpError("DL_ERR_INVALID_ADDRESS", mismatch(name, given, "host:port"));
+  throw new OpError("DL_ERR_INVALID_ADDRESS", describeMismatch(name, given, "host:port"));
 }
 
 /** Throws DL_ERR_INVALID_TARGET unless `target` is a host id or host:port. */
-export function checkTarget(target: Target): void {
+export function checkMemberTarget(target: Target): void {
   const given: unknown = target;
   const isText = typeof given === "string";
   if (isText && given.length <= LIMITS.wireNameCharsMax && (isHostId(given) || isAddress(given))) return;
@@ -196,11 +196,11 @@ export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Targe
   // Do not use `instanceof`: maps from other libraries and from other JavaScript realms, such as a test runner's realm,
   // are not instances of Map.
   if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
-    throw invalid(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
+    throw invalidArgument(`${name} is ${formatForMessage(given)}, expected a Map such as new Map([[1, "host:port"]])`);
   }
   for (const id of members.keys()) {
     if (isSafeUint(id) && id >= 1) continue;
-    throw invalid(`${name} has the replica id ${formatForMessage(id)}, expected an integer from 1 on`);
+    throw invalidArgument(`${name} has the replica id ${formatForMessage(id)}, expected an integer from 1 on`);
   }
 }
 
@@ -212,9 +212,9 @@ function isAddress(address: string): boolean {
  * Returns the call's `timeoutMs`, or `defaultMs`. The timeout must be finite and above 0, or the function throws
  * DL_ERR_INVALID_CONFIG.
  */
-export function timeoutOf(options: CallOptions | undefined, defaultMs = DEFAULT_TIMEOUT_MS): number {
+export function resolveCallTimeoutMs(options: CallOptions | undefined, defaultMs = DEFAULT_CALL_TIMEOUT_MS): number {
   const timeoutMs = options?.timeoutMs ?? defaultMs;
   if (!Number.isFinite(timeoutMs) || timeoutMs <= 0)
-    throw invalidConfig(mismatch("timeoutMs", timeoutMs, "more than 0 milliseconds"));
+    throw invalidConfig(describeMismatch("timeoutMs", timeoutMs, "more than 0 milliseconds"));
   return timeoutMs;
 }

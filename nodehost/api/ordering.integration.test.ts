@@ -6,13 +6,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MessageType } from "../../shared/raft/message.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvNumber, encodeKvCommand, kvBytes } from "../apps/index.js";
+import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../apps/index.js";
 import { noOpSession, type RequestState, type StateMachine } from "../index.js";
 
 /** Replicas restart automatically with their host. */
 const RESTARTED = { hostOptions: () => ({ apps: [KV] }) };
 const LONG = { timeoutMs: 60_000 };
-const append = (key: string): Uint8Array => encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes("x") });
+const append = (key: string): Uint8Array =>
+  encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText("x") });
 
 /** Returns a follower of three replicas, and the addresses of the other hosts. */
 async function followerOf(cluster: SimCluster): Promise<{ at: number; leader: number; others: string[] }> {

@@ -5,11 +5,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { QueuedCall } from "../../shared/client/hosts/call-lane.js";
-import { CallQueue } from "../../shared/client/hosts/call-queue.js";
+import { HostCallQueue } from "../../shared/client/hosts/call-queue.js";
 import type { Random } from "../../shared/env/env.js";
 import { volume } from "../../test/kit/volume.js";
 import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH, CallStartScheduler } from "../grpc/call-turns.js";
-import { CallWindow } from "../grpc/call-window.js";
+import { OpenCallsLimit } from "../grpc/call-window.js";
 import { seededRandom } from "../testkit/seeded-random.js";
 
 const TIMEOUT_MS = 500;
@@ -24,7 +24,7 @@ interface Call extends QueuedCall {
 }
 
 interface Client {
-  readonly queue: CallQueue<Call>;
+  readonly queue: HostCallQueue<Call>;
   /** Sent, and not started by the host yet. */
   readonly sent: Call[];
   isPaused: boolean;
@@ -42,7 +42,7 @@ class World {
   readonly #random: Random;
   readonly #shards: number;
   readonly #latencyMs: number;
-  readonly #window = new CallWindow();
+  readonly #window = new OpenCallsLimit();
   readonly #soon: (() => void)[] = [];
   readonly #turns = new CallStartScheduler(
     () => this.#nowMs,
@@ -60,7 +60,7 @@ class World {
     this.#shards = 1 + random.int(8);
     this.#latencyMs = 1 + random.int(15);
     this.clients = Array.from({ length: 1 + random.int(6) }, () => {
-      const queue = new CallQueue<Call>(
+      const queue = new HostCallQueue<Call>(
         (call) => this.#send(call),
         (call) => this.#refuse(call),
       );

@@ -1,6 +1,6 @@
-/** The components of an open host, which its methods and services use. `openParts` creates them. */
+/** The components of an open host, which its methods and services use. `openHostParts` creates them. */
 import type { Env } from "../../shared/env/env.js";
-import type { TextMetrics } from "../../shared/env/text-metrics.js";
+import type { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
 import type { Files } from "../../shared/files/port.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
@@ -11,14 +11,14 @@ import type { AddressBook, Transport } from "../transport/index.js";
 import type { ReplicaDataVerifier } from "./data-reader.js";
 import type { EventHub } from "./event-hub.js";
 import type { HostClock } from "./host-clock.js";
-import type { LeaderHub } from "./leader-hub.js";
+import type { LeaderUpdateHub } from "./leader-hub.js";
 import type { WhileLeaderRunners } from "./leader-runs.js";
 
 /** The components of an open host, such as its log, engine and transport. */
 export interface Parts {
   readonly env: Env;
   /** Collects everything that goes to `env.metrics`, and renders it as text. */
-  readonly metrics: TextMetrics;
+  readonly metrics: PrometheusTextMetrics;
   readonly files: Files;
   readonly identity: HostIdentity;
   readonly raftAddress: string;
@@ -27,7 +27,7 @@ export interface Parts {
   readonly addressBook: AddressBook;
   readonly engine: Engine;
   readonly reader: ReplicaDataVerifier;
-  readonly leaders: LeaderHub;
+  readonly leaders: LeaderUpdateHub;
   readonly leaderRuns: WhileLeaderRunners;
   /**
    * The state machine warnings that were already logged. Without this set, every replica of an app would log the same

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../apps/index.js";
 
-const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
+const GET = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 const AGE_MS = 1_000;
 const refused = { code: /^DL_ERR_(TIMEOUT|SHARD_NOT_READY)$/ };
 

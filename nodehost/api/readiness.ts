@@ -12,7 +12,7 @@
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { quorumSize } from "../../shared/types/membership.js";
-import type { Engine, PeerState, Replica } from "../engine/index.js";
+import type { Engine, PeerConnectionState, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { Calls } from "./calls.js";
 
@@ -35,7 +35,7 @@ const NAMED_MAX = 20;
 /** These faults mean that a replica is no longer a member of its shard. */
 const LEFT = ["removed", "superseded"];
 
-export interface ReadinessOptions {
+export interface HostReadinessOptions {
   readonly engine: Pick<Engine, "replica" | "restarts" | "closed" | "isBusy" | "reachability">;
   readonly logDb: Pick<LogDb, "list" | "state">;
   readonly env: Pick<Env, "now" | "timers" | "logger">;
@@ -56,10 +56,10 @@ interface Pending {
 }
 
 /** Tracks whether a host that has just opened is ready, and why not. */
-export class Readiness {
+export class HostReadinessTracker {
   /** Resolves when the host is ready. */
   readonly whenReady: Promise<void>;
-  readonly #options: ReadinessOptions;
+  readonly #options: HostReadinessOptions;
   readonly #pending = new Set<Pending>();
   readonly #starting = new Set<ShardId>();
   /** The hosts of the other voters and witnesses, collected from every shard in which this host has a vote. */
@@ -71,7 +71,7 @@ export class Readiness {
   #reads = 0;
   #skippedChecks = 0;
 
-  constructor(options: ReadinessOptions) {
+  constructor(options: HostReadinessOptions) {
     this.#options = options;
     this.#sinceMs = options.env.now();
     for (const { shardId, replicaId } of options.logDb.list().present) {
@@ -215,7 +215,7 @@ export class Readiness {
   /**
    * Returns the peer's state. If its name cannot be resolved although the network works, the peer counts as stopped.
    */
-  #stateOf(peer: Target): PeerState {
+  #stateOf(peer: Target): PeerConnectionState {
     const { engine, hasNetwork } = this.#options;
     const state = engine.reachability.stateOf(peer);
     if (state !== "unresolved") return state;

@@ -5,12 +5,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { APPS, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvNumber, encodeKvCommand, kvBytes } from "../apps/index.js";
+import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../apps/index.js";
 import { noOpSession } from "../index.js";
 
 const EARLIER = 300;
 
-const append = (key: string): Uint8Array => encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes("x") });
+const append = (key: string): Uint8Array =>
+  encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText("x") });
 
 test("P57: after a restart of its replica, a proposal is not completed by an earlier entry", async () => {
   const cluster = await SimCluster.open({}, 3);

@@ -2,15 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText } from "../apps/index.js";
 import { type NodeHost, noOpSession, type RequestState } from "../index.js";
 
 function append(value: string): Uint8Array {
-  return encodeKvCommand({ op: "append", key: kvBytes("log"), value: kvBytes(value) });
+  return encodeKvCommand({ op: "append", key: encodeKvText("log"), value: encodeKvText(value) });
 }
 
 function contentOf(host: NodeHost): string {
-  const answer = host.staleRead(SHARD, encodeKvQuery({ op: "get", key: kvBytes("log") }));
+  const answer = host.staleRead(SHARD, encodeKvQuery({ op: "get", key: encodeKvText("log") }));
   assert.ok(answer instanceof Uint8Array);
   return Buffer.from(decodeKvAnswer(answer).bytes).toString("utf8");
 }

@@ -6,12 +6,12 @@ import { Agent, get } from "node:https";
 import { after, type TestContext, test } from "node:test";
 import type { TLSSocket } from "node:tls";
 import { Metadata, Server, type ServerInterceptingCallInterface } from "@grpc/grpc-js";
-import { Access, GrpcServerLimiter, Guard, listen } from "../../shared/access/index.js";
+import { Access, bindHttpServer, GrpcServerLimiter, Guard } from "../../shared/access/index.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { type Env, silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
-import { NODE_HOST_SERVICE, serve } from "../../shared/wire/index.js";
+import { createGrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { eventually } from "../../test/kit/wait.js";
 import { bindServer, closeServer } from "../grpc/grpc-service.js";
@@ -53,7 +53,7 @@ async function start(t: TestContext, files: { readonly caFile?: string; readonly
   };
   server.addService(
     service,
-    serve(service, handlers, () => {}),
+    createGrpcHandlers(service, handlers, () => {}),
   );
   const address = await bindServer(server, "127.0.0.1:0", guard);
   limits.limitConnections(server);
@@ -268,7 +268,7 @@ test("over HTTP, a removed CA ends only its own requests, even among resumed ses
     const { caller } = guard.admit(request, "data", () => lost.push(caller.name));
     response.flushHeaders();
   });
-  const { address, close } = await listen(server, "127.0.0.1:0");
+  const { address, close } = await bindHttpServer(server, "127.0.0.1:0");
   t.after(close);
   for (const [name, root] of Object.entries({ kept: ca, removed: old })) {
     const { certFile, keyFile } = root.issue(name, { usage: "clientAuth", issuer: root.issueCa("issuing") });

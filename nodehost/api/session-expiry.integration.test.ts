@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { KV, SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { encodeKvCommand, kvBytes } from "../apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../apps/index.js";
 import { type App, Session } from "../index.js";
 
 const TIMEOUT_MS = 8_000;
-const APPEND = encodeKvCommand({ op: "append", key: kvBytes("k"), value: kvBytes("x") });
+const APPEND = encodeKvCommand({ op: "append", key: encodeKvText("k"), value: encodeKvText("x") });
 const GONE = "DL_ERR_SESSION_NOT_FOUND rejected";
 
 async function opened(t: TestContext, sessionTimeoutMs = TIMEOUT_MS, app: App = KV) {

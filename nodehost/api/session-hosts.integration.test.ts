@@ -6,11 +6,11 @@ import { test } from "node:test";
 import { HostClient, ShardClient, type ShardSession } from "../../shared/client/index.js";
 import { APPS, Hosts, KV, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { decodeKvNumber, encodeKvCommand, kvBytes } from "../apps/index.js";
+import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../apps/index.js";
 import { type CallOptions, type NodeHost, noOpSession, OpError, type Result, Session } from "../index.js";
 
 function append(key: string, value: string): Uint8Array {
-  return encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+  return encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) });
 }
 
 function code(expected: string): (error: unknown) => boolean {

@@ -16,7 +16,7 @@ import { OpError } from "../../shared/errors.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
 import {
   isClientId,
-  NO_CLIENT,
+  NO_CLIENT_ID,
   SERIES_MAX,
   SERIES_NONE,
   SERIES_REGISTER,
@@ -55,7 +55,7 @@ export class Session implements SessionState {
 
   /** A session without deduplication: a proposal that is retried after an unknown outcome may apply twice. */
   static noOp(shardId: ShardId): Session {
-    return new Session(shardId, NO_CLIENT, "none");
+    return new Session(shardId, NO_CLIENT_ID, "none");
   }
 
   /** A session that the shard does not know yet. `proposeSession` opens it. */

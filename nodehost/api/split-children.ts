@@ -11,7 +11,7 @@ import { OpError } from "../../shared/errors.js";
 import type { NewChild, ReplicaSettings, SplitReport } from "../../shared/types/control.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
-import { completeConfig, type StoppedShard } from "../engine/index.js";
+import { completeReplicaConfig, type StoppedShardStorage } from "../engine/index.js";
 import type { BootstrapRecord } from "../logdb/port.js";
 import { SnapshotReader, type SnapshotSink } from "../rsm/index.js";
 import type { Parts } from "./parts.js";
@@ -41,7 +41,7 @@ export interface ObjectShardSplitter {
 }
 
 /** The masters' request to create this host's replicas of the new shards of a split (the children). */
-export interface CreateChildrenRequest {
+export interface CreateChildReplicasRequest {
   readonly parentShardId: ShardId;
   readonly splitId: number;
   readonly settings: ReplicaSettings;
@@ -50,7 +50,7 @@ export interface CreateChildrenRequest {
 
 interface Birth {
   readonly parts: Parts;
-  readonly request: CreateChildrenRequest;
+  readonly request: CreateChildReplicasRequest;
   readonly parent: BootstrapRecord;
   readonly index: Index;
 }
@@ -66,7 +66,7 @@ const UNWRITTEN_BYTES_MAX = 1024 * 1024;
 export async function storeChildReplicas(
   parts: Parts,
   objects: ObjectShardSplitter,
-  request: CreateChildrenRequest,
+  request: CreateChildReplicasRequest,
 ): Promise<void> {
   const { parentShardId: shardId, splitId, children } = request;
   const { engine, logDb, env } = parts;
@@ -97,7 +97,12 @@ export async function storeChildReplicas(
   shared.throwIfFailed();
 }
 
-async function land({ parts, request, parent, index }: Birth, place: StoppedShard, child: NewChild, payload: Chunks) {
+async function land(
+  { parts, request, parent, index }: Birth,
+  place: StoppedShardStorage,
+  child: NewChild,
+  payload: Chunks,
+) {
   const { shardId, replicaId, membership } = child;
   const name = `shard ${shardId} replica ${replicaId}`;
   // As at every first start, the new replica must not reuse the id of a former replica on this host, because that
@@ -109,7 +114,7 @@ async function land({ parts, request, parent, index }: Birth, place: StoppedShar
   const disk = kind === "onDisk" ? { machineIndex: index, shrunk: false } : undefined;
   const header = { shardId, replicaId, index, term: FIRST_TERM, membership, disk };
   const meta = await place.snapshots.create(header, (sink) => writeBehind(payload, sink), new AbortController().signal);
-  const { assumeNew: _, ...config } = completeConfig({ shardId, replicaId, ...request.settings, managed: true });
+  const { assumeNew: _, ...config } = completeReplicaConfig({ shardId, replicaId, ...request.settings, managed: true });
   await place.append({
     shardId,
     replicaId,

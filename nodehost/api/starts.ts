@@ -7,14 +7,14 @@ import { backoffMs } from "../../shared/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, isDiskFull, isOpError, OpError } from "../../shared/errors.js";
 import { formatForMessage } from "../../shared/input/arguments.js";
-import { logFieldsOf } from "../../shared/text/thrown.js";
+import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import {
-  completeConfig,
+  completeReplicaConfig,
   type Engine,
   type Replica,
   type ReplicaConfig,
-  type StartSpec,
+  type ReplicaStartSpec,
   toUserConfig,
 } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
@@ -31,9 +31,9 @@ import {
 } from "../rsm/index.js";
 import { Calls } from "./calls.js";
 import { createSnapshotExporter } from "./exporter.js";
-import { checkMembers, checkTarget } from "./options.js";
+import { checkMembers, checkMemberTarget } from "./options.js";
 import type { Parts } from "./parts.js";
-import { warn } from "./warn.js";
+import { logOrEmitWarning } from "./warn.js";
 
 /**
  * Delay before a restart after a full disk. The delay doubles each time that the state machine finds the disk full
@@ -43,7 +43,7 @@ const FULL_RETRY_MS = 1_000;
 const FULL_RETRY_MS_MAX = 15_000;
 
 /** The arguments for starting a replica. */
-export interface ReplicaStart extends Omit<StartSpec, "config"> {
+export interface ReplicaStartArgs extends Omit<ReplicaStartSpec, "config"> {
   readonly config: ReplicaConfig;
   readonly whileLeader?: WhileLeader | undefined;
 }
@@ -52,7 +52,7 @@ export interface ReplicaStart extends Omit<StartSpec, "config"> {
  * Describes how to create the state machine of a replica. `app` is "" if the replica was not started by the name of an
  * app.
  */
-type MachineSpec = Pick<ReplicaStart, "app" | "kind" | "make" | "whileLeader">;
+type MachineSpec = Pick<ReplicaStartArgs, "app" | "kind" | "make" | "whileLeader">;
 
 /** Describes how to create a replica's in-memory state machine from a factory. */
 export function memoryStateMachineSpec(create: StateMachineFactory, config: ReplicaConfig): MachineSpec {
@@ -83,10 +83,13 @@ export function appStateMachineSpec(app: App, config: ReplicaConfig): MachineSpe
 }
 
 /** The state machine description for a witness, which has no state machine. */
-export const WITNESS: MachineSpec = { app: "", kind: "witness", make: undefined };
+export const WITNESS_STATE_MACHINE_SPEC: MachineSpec = { app: "", kind: "witness", make: undefined };
 
 /** Checks the types of `initialMembers` and `config`, which callers in plain JavaScript may confuse. */
-export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initialMembers" | "config">): void {
+export function checkReplicaStartArgs({
+  initialMembers,
+  config,
+}: Pick<ReplicaStartArgs, "initialMembers" | "config">): void {
   checkMembers("initialMembers", initialMembers);
   const given: unknown = config;
   if (typeof given === "object" && given !== null) return;
@@ -94,8 +97,8 @@ export function checkStart({ initialMembers, config }: Pick<ReplicaStart, "initi
 }
 
 /** Validates a replica's configuration and initial members, and starts it in the engine. */
-export async function startReplica(parts: Parts, start: ReplicaStart): Promise<void> {
-  const config = completeConfig(start.config);
+export async function startReplica(parts: Parts, start: ReplicaStartArgs): Promise<void> {
+  const config = completeReplicaConfig(start.config);
   if (config.isWitness !== (start.kind === "witness")) {
     const given = start.kind === "witness" ? "no machine" : `a machine of kind ${start.kind}`;
     const expected = config.isWitness ? "none for a witness" : "one, unless isWitness is true";
@@ -104,7 +107,7 @@ export async function startReplica(parts: Parts, start: ReplicaStart): Promise<v
       `isWitness is ${config.isWitness}, ${given} is given, expected ${expected}`,
     );
   }
-  for (const target of start.initialMembers.values()) checkTarget(target);
+  for (const target of start.initialMembers.values()) checkMemberTarget(target);
   const onStarted = start.whileLeader && leaderRunsOf(parts, start.whileLeader);
   await startInEngine(
     parts.engine,
@@ -126,14 +129,17 @@ function checkedMake(
     const made = await make(place).catch((error: unknown) => {
       const thrown = isOpError(error) ? error.cause : error;
       if (thrown !== undefined) {
-        env.logger.error({ shardId, replicaId, method: "create", ...logFieldsOf(thrown) }, "the state machine threw");
+        env.logger.error(
+          { shardId, replicaId, method: "create", ...errorLogFields(thrown) },
+          "the state machine threw",
+        );
       }
       throw error;
     });
     const warning = checkStateMachineMethods(made);
     if (warning !== undefined && !machineWarnings.has(warning)) {
       machineWarnings.add(warning);
-      warn(env.logger, { shardId, replicaId }, warning);
+      logOrEmitWarning(env.logger, { shardId, replicaId }, warning);
     }
     return made;
   };
@@ -144,7 +150,7 @@ function leaderRunsOf(parts: Parts, whileLeader: WhileLeader): (replica: Replica
   return (replica) => parts.leaderRuns.attach(replica, whileLeader, calls);
 }
 
-async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Promise<void> {
+async function startInEngine(engine: Engine, spec: ReplicaStartSpec, again: Again): Promise<void> {
   const { make } = spec;
   let lost: Promise<void> | undefined;
   const noting =
@@ -187,7 +193,7 @@ interface Again {
 async function restartAfterDiskFull(
   engine: Engine,
   replica: Replica,
-  { spec, again }: { readonly spec: StartSpec; readonly again: Again },
+  { spec, again }: { readonly spec: ReplicaStartSpec; readonly again: Again },
 ): Promise<void> {
   const stuckAt = replica.rsm.applied;
   const times = stuckAt === again.stuckAt ? again.times + 1 : 0;
@@ -205,7 +211,7 @@ async function restartAfterDiskFull(
 async function startAgain(
   engine: Engine,
   replica: Replica,
-  { spec, again }: { readonly spec: StartSpec; readonly again: Again },
+  { spec, again }: { readonly spec: ReplicaStartSpec; readonly again: Again },
   code: "DL_ERR_DISK_FULL" | "DL_ERR_SHARD_NOT_READY",
 ): Promise<void> {
   const { shardId, replicaId, config } = replica;
@@ -227,7 +233,7 @@ async function startAgain(
 }
 
 /** Tries to start the replica. Returns false if the disk is still full. */
-async function tryStart(engine: Engine, spec: StartSpec, again: Again): Promise<boolean> {
+async function tryStart(engine: Engine, spec: ReplicaStartSpec, again: Again): Promise<boolean> {
   try {
     await startInEngine(engine, spec, again);
     return true;
@@ -255,7 +261,7 @@ export function readStoredStartSpec(
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_BOOTSTRAPPED", `shard ${shardId}`);
   const { bootstrap } = found;
   const config: ReplicaConfig = { ...toUserConfig(JSON.parse(bootstrap.config)), shardId, replicaId };
-  if (bootstrap.kind === "witness") return { ...WITNESS, config };
+  if (bootstrap.kind === "witness") return { ...WITNESS_STATE_MACHINE_SPEC, config };
   const app = apps.get(bootstrap.app);
   if (app === undefined) {
     const known = [...apps.keys()].join(", ");

@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import { UNCHANGED } from "../../shared/types/watched-value.js";
+import { WATCH_ANSWER_UNCHANGED } from "../../shared/types/watched-value.js";
 import { SHARD, SimCluster } from "../../test/sim/hosts/sim-cluster.js";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../apps/index.js";
 import type { App, NodeHost, Result, SmEntry } from "../index.js";
 import type { WatchOptions } from "./state-watches.js";
 
-const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
+const GET = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 const ELECTION_MS = 200;
 
 function textOf({ value }: WatchedValue<unknown>): string {
@@ -190,7 +190,7 @@ async function countQueries({
   const seen = new Map<unknown, number>();
   const lookup = (query: unknown): unknown => {
     const version = Math.floor(writes / writesPerChange);
-    if (seen.get(query) === version) return UNCHANGED;
+    if (seen.get(query) === version) return WATCH_ANSWER_UNCHANGED;
     seen.set(query, version);
     if (query !== "cheap") sim.machine(0).block(2);
     const count = ++asked[query === "cheap" ? "cheap" : "costly"];

@@ -22,10 +22,10 @@ import type { MemoryLimitedQuery } from "../../shared/objects/port.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
 import type { TimeSlicer } from "../../shared/scheduling/slicer.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
-import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
 import type { CallOptions } from "./call-options.js";
-import { type Calls, completed } from "./calls.js";
+import { awaitRequestCompletion, type Calls } from "./calls.js";
 
 /** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const POLL_MS = 100;
@@ -104,7 +104,7 @@ class Reader {
   /** Returns NOTHING if the reader has this answer already. */
   ifNew(value: unknown): unknown {
     this.result = "skipped";
-    if (value === UNCHANGED) return NOTHING;
+    if (value === WATCH_ANSWER_UNCHANGED) return NOTHING;
     const fingerprint = fingerprintOf(value);
     this.result = fingerprint === this.#last ? "same" : "new";
     if (this.result === "same") return NOTHING;
@@ -226,7 +226,7 @@ export class StateWatches {
     try {
       signal?.addEventListener("abort", leave, { once: true });
       this.#add(replica, reader);
-      await completed(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));
+      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));
       if (replica.rsm.applied < after) throw olderThan(after, replica);
       while (reader.end === undefined) {
         if (!replica.working) throw replica.whyNotWorking();
@@ -280,7 +280,7 @@ export class StateWatches {
     const answer = isPromiseLike(found)
       ? Promise.resolve(found).then((value) => reader.ifNew(value))
       : reader.ifNew(found);
-    if (found === UNCHANGED) return answer;
+    if (found === WATCH_ANSWER_UNCHANGED) return answer;
     reader.costMs = this.#env.now() - startMs;
     // The query has blocked the host, which could receive no messages meanwhile. So do not count that time as silence
     // of the leader. If that time counted and the watch ended, the client would retry the query on one host after

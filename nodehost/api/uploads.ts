@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { OpError, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT, parseExport } from "../datadir/exported.js";
+import { EXPORT_DESCRIPTION_FILE, EXPORT_SNAPSHOT_FILE, parseExportDescription } from "../datadir/exported.js";
 import { writeDurably } from "../datadir/host-dir.js";
 
 /** An upload that has been idle for this long is removed when another upload begins. */
@@ -24,7 +24,7 @@ export function uploadPlaceholderPath(shardId: ShardId): string {
 }
 
 /** One chunk of an exported snapshot that a restore uploads to this host. */
-export interface UploadPiece {
+export interface SnapshotUploadChunk {
   readonly shardId: ShardId;
   /** Position in the snapshot. 0 begins the upload again. */
   readonly offset: number;
@@ -34,7 +34,7 @@ export interface UploadPiece {
 }
 
 /** Stores the exported snapshots that a restore uploads to this host, until they are imported. */
-export class Uploads {
+export class SnapshotUploadStore {
   readonly #files: Files;
   readonly #directory: string;
   readonly #now: () => number;
@@ -53,7 +53,7 @@ export class Uploads {
   /**
    * Rejects with DL_ERR_REJECTED if the piece does not follow the previous one. Can also reject with DL_ERR_DISK_FULL.
    */
-  async write(piece: UploadPiece): Promise<void> {
+  async write(piece: SnapshotUploadChunk): Promise<void> {
     const { shardId, offset, data } = piece;
     if (offset > 0 && this.#open.get(shardId)?.sizeBytes !== offset) {
       const why = "the host was restarted, or another restore has begun";
@@ -68,7 +68,7 @@ export class Uploads {
     }
   }
 
-  async #store({ shardId, offset, data, description }: UploadPiece): Promise<void> {
+  async #store({ shardId, offset, data, description }: SnapshotUploadChunk): Promise<void> {
     const files = this.#files;
     const directory = this.directoryOf(shardId);
     if (offset === 0) {
@@ -76,7 +76,7 @@ export class Uploads {
       await files.remove(directory);
       await files.makeDirectory(directory);
     }
-    const handle = await files.open(path.join(directory, EXPORTED_SNAPSHOT), { create: true });
+    const handle = await files.open(path.join(directory, EXPORT_SNAPSHOT_FILE), { create: true });
     try {
       await handle.write(data, offset);
       // Sync each piece, because a large amount of unsynced data would delay the syncs of the log.
@@ -85,12 +85,12 @@ export class Uploads {
       await handle.close();
     }
     if (description === "") return;
-    const found = parseExport(description, `the upload of shard ${shardId}`);
+    const found = parseExportDescription(description, `the upload of shard ${shardId}`);
     if (found.shardId !== shardId || found.sizeBytes !== offset + data.length) {
       const what = `${found.sizeBytes} bytes of shard ${found.shardId}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `the upload of shard ${shardId} is described as ${what}`);
     }
-    await writeDurably(files, directory, EXPORTED_DESCRIPTION, new TextEncoder().encode(description));
+    await writeDurably(files, directory, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(description));
   }
 
   /** Deletes the shard's upload. Never rejects: files that cannot be deleted now are removed at the next start. */

@@ -2,14 +2,14 @@
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { errorOf, type Replica } from "../engine/index.js";
+import { type Replica, requestErrorOf } from "../engine/index.js";
 import type { CallOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
-import { DEFAULT_RTT_MS, timeoutOf } from "./options.js";
-import { pauseOrCancel } from "./waiting.js";
+import { DEFAULT_RTT_MS, resolveCallTimeoutMs } from "./options.js";
+import { sleepUnlessCanceled } from "./waiting.js";
 
 /** The dependencies of `waitReady`. */
-export interface ReadyContext {
+export interface WaitReadyContext {
   readonly calls: Calls;
   readonly env: Env;
   readonly rttMs: number | undefined;
@@ -20,11 +20,11 @@ export interface ReadyContext {
  * DL_ERR_SHARD_NOT_FOUND, DL_ERR_REPLICA_REMOVED, DL_ERR_REPLICA_FENCED and DL_ERR_CANCELED.
  */
 export async function waitReady(
-  { calls, env, rttMs = DEFAULT_RTT_MS }: ReadyContext,
+  { calls, env, rttMs = DEFAULT_RTT_MS }: WaitReadyContext,
   shardId: ShardId,
   options?: CallOptions,
 ): Promise<void> {
-  const endMs = env.now() + timeoutOf(options);
+  const endMs = env.now() + resolveCallTimeoutMs(options);
   for (;;) {
     const leftMs = endMs - env.now();
     if (leftMs <= 0) throw notReady(calls.running(shardId));
@@ -32,7 +32,7 @@ export async function waitReady(
     if (replica?.config.isWitness === true) {
       if (replica.serving && replica.raft.leaderId !== 0) return;
     } else if (await serves(calls, shardId, { ...options, timeoutMs: leftMs })) return;
-    await pauseOrCancel(env, Math.min(rttMs, leftMs), options?.signal);
+    await sleepUnlessCanceled(env, Math.min(rttMs, leftMs), options?.signal);
   }
 }
 
@@ -43,7 +43,7 @@ export async function waitReady(
 async function serves(calls: Calls, shardId: ShardId, options: CallOptions): Promise<boolean> {
   const outcome = await calls.read(shardId, options).completed;
   if (outcome.code === "completed") return true;
-  const error = errorOf(outcome);
+  const error = requestErrorOf(outcome);
   if (outcome.code === "timeout" || (error.retryable && options.signal?.aborted !== true)) return false;
   throw error;
 }

@@ -3,7 +3,7 @@ import { type Env, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError, type Outcome, toDiskOpError } from "../../shared/errors.js";
 import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
-import { timeoutOf } from "./options.js";
+import { resolveCallTimeoutMs } from "./options.js";
 
 /** How long the caller still waits for canceled work to end. */
 const GIVE_UP_MS = 1_000;
@@ -14,7 +14,7 @@ const GIVE_UP_MS = 1_000;
  * GIVE_UP_MS of the abort, for example because the disk hangs, the caller no longer waits for it; the work ends later
  * without effect. Disk and state machine errors become OpErrors.
  */
-export async function cancellable<T>(
+export async function runCancellable<T>(
   env: Env,
   options: CallOptions | undefined,
   what: string,
@@ -53,7 +53,7 @@ export async function awaitWithinTimeout<T>(
     }
   };
   if (options?.timeoutMs === undefined && options?.signal === undefined) return run();
-  timeoutOf(options);
+  resolveCallTimeoutMs(options);
   if (options.signal?.aborted === true) throw new OpError("DL_ERR_CANCELED", what, { outcome: "rejected" });
   const running = run();
   // After a timeout nothing waits for `running`, so a later failure must not become an unhandled rejection.
@@ -97,7 +97,7 @@ export function convertStorageOrStateMachineError(error: unknown, what: string, 
 }
 
 /** Resolves after `forMs`. Rejects with DL_ERR_CANCELED (outcome `rejected`) when the signal aborts. */
-export function pauseOrCancel(env: Env, forMs: number, signal: AbortSignal | undefined): Promise<void> {
+export function sleepUnlessCanceled(env: Env, forMs: number, signal: AbortSignal | undefined): Promise<void> {
   return pause(env.timers, forMs, signal, () => new OpError("DL_ERR_CANCELED", undefined, { outcome: "rejected" }));
 }
 
@@ -112,7 +112,9 @@ function watch(
 ): { readonly end: () => void } {
   const { signal } = options ?? {};
   const timer =
-    options?.timeoutMs === undefined ? undefined : env.timers.after(timeoutOf(options), () => over("DL_ERR_TIMEOUT"));
+    options?.timeoutMs === undefined
+      ? undefined
+      : env.timers.after(resolveCallTimeoutMs(options), () => over("DL_ERR_TIMEOUT"));
   const abort = (): void => over("DL_ERR_CANCELED");
   if (signal?.aborted === true) abort();
   else signal?.addEventListener("abort", abort, { once: true });

@@ -6,7 +6,7 @@ import { isDefaultLogger } from "../../shared/env/fallback-logger.js";
  * Logs a warning, or emits it as a process warning if the host has no logger. A process warning has no fields, so the
  * field `why` is appended to its text.
  */
-export function warn(logger: Logger | undefined, fields: object, text: string): void {
+export function logOrEmitWarning(logger: Logger | undefined, fields: object, text: string): void {
   const cause = "why" in fields ? ` (${fields.why}; pass a logger for details)` : "";
   if (logger === undefined || isDefaultLogger(logger)) process.emitWarning(text + cause, "DrumlineWarning");
   else logger.warn(fields, text);

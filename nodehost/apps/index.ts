@@ -12,6 +12,7 @@ export {
   decodeKvPage,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   KV_KEY_BYTES_MAX,
   KV_VALUE_BYTES_MAX,
   type KvAnswer,
@@ -20,7 +21,6 @@ export {
   type KvPage,
   type KvQuery,
   KvStatus,
-  kvBytes,
 } from "./kv/kv-codec.js";
 export { kvDiskApp } from "./kv-disk/kv-disk.js";
 export { KV_DISK_KEY_BYTES_MAX } from "./kv-disk/pair-codec.js";

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { silentLogger } from "../../shared/env/env.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { DurableAddressBook } from "./address-book.js";
 
@@ -101,5 +101,5 @@ test("a damaged file is discarded, and invalid entries are skipped", async () =>
   const addressBook = await opened(files);
   assert.equal(addressBook.resolve(A), "one:1");
   assert.equal(addressBook.resolve(B), undefined);
-  assert.ok((await readWhole(files, "/d/addresses.json")).length > 0);
+  assert.ok((await readWholeFile(files, "/d/addresses.json")).length > 0);
 });

@@ -6,7 +6,7 @@
 import * as path from "node:path";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import type { AddressBook } from "../transport/port.js";
 import { isHostId, writeDurably } from "./host-dir.js";
@@ -38,7 +38,7 @@ export class DurableAddressBook implements AddressBook {
     const file = path.join(this.#directory, FILE);
     if (!(await this.#files.exists(file))) return;
     try {
-      const parsed: unknown = JSON.parse(Buffer.from(await readWhole(this.#files, file)).toString("utf8"));
+      const parsed: unknown = JSON.parse(Buffer.from(await readWholeFile(this.#files, file)).toString("utf8"));
       if (typeof parsed !== "object" || parsed === null) return;
       for (const [hostId, place] of Object.entries(parsed)) this.#take(hostId, place);
     } catch (error) {

@@ -3,7 +3,7 @@
  * is missing or damaged, the only effect is that a new pass over all replicas begins.
  */
 import * as path from "node:path";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
 import { writeDurably } from "./host-dir.js";
 
@@ -13,7 +13,7 @@ const FILE = "data-check.json";
  * The progress of the background data check. A round is one pass over all replicas. Times are wall-clock times, and 0
  * means never.
  */
-export interface CheckProgress {
+export interface DataCheckProgress {
   /** When the latest round began. */
   readonly begunAtMs: number;
   /** When the latest complete round ended. A round is complete if it has read all data. */
@@ -25,13 +25,13 @@ export interface CheckProgress {
 }
 
 /** The progress of a host whose data has never been checked. */
-export const NEVER_CHECKED: CheckProgress = { begunAtMs: 0, completedAtMs: 0, nextShardId: null, suspects: [] };
+export const NEVER_CHECKED: DataCheckProgress = { begunAtMs: 0, completedAtMs: 0, nextShardId: null, suspects: [] };
 
 /** Reads the stored progress of the background data check. A missing or damaged file gives `NEVER_CHECKED`. */
-export async function readCheckProgress(files: Files, dataDir: string): Promise<CheckProgress> {
+export async function readDataCheckProgress(files: Files, dataDir: string): Promise<DataCheckProgress> {
   try {
-    const text = Buffer.from(await readWhole(files, path.join(dataDir, FILE))).toString("utf8");
-    const { begunAtMs, completedAtMs, nextShardId, suspects }: CheckProgress = JSON.parse(text);
+    const text = Buffer.from(await readWholeFile(files, path.join(dataDir, FILE))).toString("utf8");
+    const { begunAtMs, completedAtMs, nextShardId, suspects }: DataCheckProgress = JSON.parse(text);
     const isValid = [begunAtMs, completedAtMs, nextShardId ?? 0].every(isSafeUint) && suspects.every(isSafeUint);
     return isValid ? { begunAtMs, completedAtMs, nextShardId: nextShardId ?? null, suspects } : NEVER_CHECKED;
   } catch {
@@ -40,6 +40,6 @@ export async function readCheckProgress(files: Files, dataDir: string): Promise<
 }
 
 /** Stores the progress of the background data check durably. Rejects with DL_ERR_DISK_FULL or DL_ERR_STORAGE_FAILED. */
-export function writeCheckProgress(files: Files, dataDir: string, progress: CheckProgress): Promise<void> {
+export function writeDataCheckProgress(files: Files, dataDir: string, progress: DataCheckProgress): Promise<void> {
   return writeDurably(files, dataDir, FILE, Buffer.from(`${JSON.stringify(progress)}\n`));
 }

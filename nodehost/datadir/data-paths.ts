@@ -4,7 +4,7 @@ import * as path from "node:path";
 /** The configured directories of a host, from which `dataPaths` derives where each kind of data is stored. */
 export interface DataPlace {
   readonly dataDir: string;
-  /** Defaults to the subdirectory `wal` of `dataDir`. */
+  /** Default: the subdirectory `wal` of `dataDir`. */
   readonly walDir?: string | undefined;
 }
 

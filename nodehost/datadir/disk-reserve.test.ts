@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Files } from "../../shared/files/port.js";
-import type { ReserveState } from "../../shared/types/disk-state.js";
+import type { DiskReserveState } from "../../shared/types/disk-state.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import { DiskReserve, writeReleasingReserveIfFull } from "./disk-reserve.js";
@@ -17,7 +17,7 @@ class Host {
   /** Free space that the disk reports but that cannot be written, as under a quota. */
   hiddenBytes = 0;
   isLogFull = false;
-  state: ReserveState | undefined;
+  state: DiskReserveState | undefined;
   readonly files: Files = new Proxy(this.disk, {
     get: (disk, name) => {
       const freeBytes = disk.capacityBytes - disk.usedBytes + this.hiddenBytes;
@@ -32,7 +32,7 @@ class Host {
   }
 
   /** Resolves to the state and the size of the reserve file in MiB. */
-  async poll(freeMib?: number): Promise<[ReserveState | undefined, number]> {
+  async poll(freeMib?: number): Promise<[DiskReserveState | undefined, number]> {
     await this.disk.makeDirectory("/data");
     if (freeMib !== undefined) this.leave(freeMib);
     await this.reserve.poll();

@@ -15,8 +15,8 @@ import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import {
   clampReserveBytes,
+  type DiskReserveState,
   type DiskState,
-  type ReserveState,
   reservedFreeBytes,
 } from "../../shared/types/disk-state.js";
 import type { DataPlace } from "./data-paths.js";
@@ -136,7 +136,7 @@ export class DiskReserve {
     this.#isInUse = !hasSpace || (this.#fileBytes < wholeFile && !(await this.#restore(wholeFile, margin)));
     if (this.#isInUse) await this.#releaseHalf(freeBytes);
     this.#gauge.set(Math.min(usable, keptFree + wholeFile));
-    const reserve: ReserveState = !this.#isInUse ? "whole" : freeBytes >= keptFree / 2 ? "inUse" : "low";
+    const reserve: DiskReserveState = !this.#isInUse ? "whole" : freeBytes >= keptFree / 2 ? "inUse" : "low";
     const logRoomBytes = place.walDir === undefined ? roomBytes : await files.freeBytes(place.walDir);
     onState({ reserve, roomBytes: Math.max(0, roomBytes), logRoomBytes: Math.max(0, logRoomBytes) });
     if (this.#isInUse) return POLL_MS.onReserve;

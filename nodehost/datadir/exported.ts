@@ -7,15 +7,15 @@
  */
 import * as path from "node:path";
 import { errorText, OpError, toDiskOpError } from "../../shared/errors.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { type Index, isSafeUint, type ShardId, type Term } from "../../shared/types/ids.js";
 import type { MachineKind } from "../logdb/port.js";
 import { writeDurably } from "./host-dir.js";
 
 /** The name of the file that holds an export's snapshot. */
-export const EXPORTED_SNAPSHOT = "snapshot.dls";
+export const EXPORT_SNAPSHOT_FILE = "snapshot.dls";
 /** The name of the file that holds an export's `ExportDescription`. */
-export const EXPORTED_DESCRIPTION = "export.json";
+export const EXPORT_DESCRIPTION_FILE = "export.json";
 const VERSION = 1;
 const KINDS: readonly string[] = ["memory", "concurrent", "onDisk"] satisfies readonly MachineKind[];
 
@@ -51,10 +51,10 @@ export async function writeExport(
   try {
     await files.remove(temporary);
     await files.makeDirectory(temporary);
-    const sizeBytes = await writeChunks(files, path.join(temporary, EXPORTED_SNAPSHOT), chunks);
+    const sizeBytes = await writeChunks(files, path.join(temporary, EXPORT_SNAPSHOT_FILE), chunks);
     const whole: ExportDescription = { version: VERSION, ...description, sizeBytes };
     const text = `${JSON.stringify(whole, null, 2)}\n`;
-    await writeDurably(files, temporary, EXPORTED_DESCRIPTION, new TextEncoder().encode(text));
+    await writeDurably(files, temporary, EXPORT_DESCRIPTION_FILE, new TextEncoder().encode(text));
     await files.rename(temporary, directory);
     await files.syncDirectory(path.dirname(directory));
     return whole;
@@ -83,19 +83,22 @@ async function writeChunks(files: Files, file: string, chunks: AsyncIterable<Uin
  * Reads the description of an export. Throws DL_ERR_INVALID_ARGUMENT if the directory is not an export. Can also throw
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
  */
-export async function readExport(files: Files, directory: string): Promise<ExportDescription> {
-  const file = path.join(directory, EXPORTED_DESCRIPTION);
+export async function readExportDescription(files: Files, directory: string): Promise<ExportDescription> {
+  const file = path.join(directory, EXPORT_DESCRIPTION_FILE);
   if (!(await files.exists(file))) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} is not an export (it has no ${EXPORTED_DESCRIPTION})`);
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `${directory} is not an export (it has no ${EXPORT_DESCRIPTION_FILE})`,
+    );
   }
-  return parseExport(new TextDecoder().decode(await readWhole(files, file)), file);
+  return parseExportDescription(new TextDecoder().decode(await readWholeFile(files, file)), file);
 }
 
 /**
  * Parses the text of export.json. `file` is the file name for error messages. Throws DL_ERR_LOGDB_CORRUPT or
  * DL_ERR_VERSION.
  */
-export function parseExport(text: string, file: string): ExportDescription {
+export function parseExportDescription(text: string, file: string): ExportDescription {
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);

@@ -13,11 +13,11 @@ import { resolve } from "node:path";
 import { promisify } from "node:util";
 import { tryLock } from "fs-native-extensions";
 import type { Env } from "../../shared/env/env.js";
-import { isDiskFull, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { isDiskFull, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isError } from "../../shared/kinds.js";
-import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../shared/types/features.js";
 import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../shared/types/ids.js";
 
 /** The value by which statfs(2) identifies btrfs in its field `type`. */
@@ -35,7 +35,7 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-/** The feature levels that are stored in host.json. A level below FIRST_LEVEL_REQUIRING_HOSTS is stored as 0. */
+/** The feature levels that are stored in host.json. A level below FIRST_LEVEL_NEEDING_ALL_HOSTS is stored as 0. */
 export interface StoredLevels {
   /**
    * The directory may hold data of this feature level. Drumline versions that do not support the level refuse to open
@@ -107,7 +107,7 @@ async function holderOf(handle: fs.FileHandle): Promise<string> {
 
 /** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */
 export async function explainPermissionError(error: unknown): Promise<unknown> {
-  const code = systemCode(error);
+  const code = systemErrorCode(error);
   if ((code !== "EACCES" && code !== "EPERM") || !(isError(error) && "path" in error)) return error;
   let place = path.resolve(String(error.path));
   let found = await fs.stat(place).catch(() => undefined);
@@ -127,7 +127,7 @@ export async function explainPermissionError(error: unknown): Promise<unknown> {
 export async function readIdentity(files: Files, dataDir: string): Promise<IdentityFile | undefined> {
   const file = path.join(dataDir, IDENTITY_FILE_NAME);
   if (!(await files.exists(file))) return undefined;
-  const text = Buffer.from(await readWhole(files, file)).toString("utf8");
+  const text = Buffer.from(await readWholeFile(files, file)).toString("utf8");
   let parsed: unknown;
   try {
     parsed = JSON.parse(text);
@@ -150,11 +150,11 @@ export async function openIdentity(
   expected: ExpectedIdentity,
   env: Env,
 ): Promise<HostIdentity> {
-  return (await openHostFile(files, dataDir, expected, env)).identity;
+  return (await openIdentityAndFeatureLevels(files, dataDir, expected, env)).identity;
 }
 
 /** Like `openIdentity`, and also returns the stored feature levels. */
-export async function openHostFile(
+export async function openIdentityAndFeatureLevels(
   files: Files,
   dataDir: string,
   expected: ExpectedIdentity,
@@ -177,12 +177,12 @@ export async function openHostFile(
 }
 
 /** Stores the feature levels. Releases before 0.3 cannot open the directory afterwards. */
-export async function storeLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
+export async function storeFeatureLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
   await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), version: 2, ...levels });
 }
 
 /** Changes the deployment id. Use it only for a directory that has never had a replica. */
-export async function storeDeployment(files: Files, dataDir: string, deploymentId: number): Promise<void> {
+export async function storeDeploymentId(files: Files, dataDir: string, deploymentId: number): Promise<void> {
   await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), deploymentId });
 }
 
@@ -247,7 +247,7 @@ function checkIdentity(parsed: unknown, file: string): IdentityFile {
   const featureLevel = fields.get("featureLevel");
   const levelInForce = fields.get("levelInForce");
   if (!isSafeUint(featureLevel) || !isSafeUint(levelInForce)) throw bad("featureLevel or levelInForce is not a level");
-  if (featureLevel > FEATURE_LEVEL) {
+  if (featureLevel > FEATURE_LEVEL_MAX) {
     const todo = `install version ${versionOfLevel(featureLevel)} or later`;
     throw new OpError("DL_ERR_VERSION", `${file} is at feature level ${featureLevel}: ${todo}`);
   }

@@ -9,7 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import type { Hello } from "../transport/index.js";
 import { PeerRegister } from "./peer-register.js";
-import { RowFile } from "./row-file.js";
+import { DurableStringMap } from "./row-file.js";
 
 const OWN = "00000000-0000-4000-8000-0000000000d0";
 const SELF = {
@@ -35,7 +35,7 @@ class Machine {
 
   async open(): Promise<PeerRegister> {
     await this.files.makeDirectory("/d");
-    const rows = await RowFile.open({ files: this.files, directory: "/d", name: "peers", crc32: ENV.crc32 });
+    const rows = await DurableStringMap.open({ files: this.files, directory: "/d", name: "peers", crc32: ENV.crc32 });
     const register = new PeerRegister(SELF, rows, ENV);
     this.#t.after(() => register.close());
     return register;

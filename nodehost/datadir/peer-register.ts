@@ -26,7 +26,7 @@ import {
 import type { DirectoryRefusal, PeerRecordStore } from "../engine/index.js";
 import type { Hello } from "../transport/port.js";
 import type { EarlierIncarnation } from "./moved-hosts.js";
-import { RowFile, type RowFileOptions } from "./row-file.js";
+import { DurableStringMap, type DurableStringMapOptions } from "./row-file.js";
 
 export const PEERS_FILE = "peers";
 const REFUSED = "refused";
@@ -72,7 +72,7 @@ export interface LocalHostIdentity {
 /** The durable records about other hosts, with which a host detects outdated or copied data directories. */
 export class PeerRegister implements PeerRecordStore {
   readonly #self: LocalHostIdentity;
-  readonly #rows: RowFile;
+  readonly #rows: DurableStringMap;
   readonly #env: Env;
   readonly #hosts = new Map<DataSetId, Known>();
   readonly #replicas = new Map<ShardId, Map<ReplicaId, Origin>>();
@@ -83,7 +83,7 @@ export class PeerRegister implements PeerRecordStore {
   readonly #grown = new Set<DataSetId>();
   readonly #ticker: TimerHandle;
 
-  constructor(self: LocalHostIdentity, rows: RowFile, env: Env) {
+  constructor(self: LocalHostIdentity, rows: DurableStringMap, env: Env) {
     this.#self = self;
     this.#rows = rows;
     this.#env = env;
@@ -297,8 +297,8 @@ export class PeerRegister implements PeerRecordStore {
 }
 
 /** Throws the refusal that is recorded in the directory, if any: its data is outdated or copied. */
-export async function throwIfDirectoryRefused(place: Omit<RowFileOptions, "name">): Promise<void> {
-  const value = (await RowFile.read({ ...place, name: PEERS_FILE })).get(REFUSED);
+export async function throwIfDirectoryRefused(place: Omit<DurableStringMapOptions, "name">): Promise<void> {
+  const value = (await DurableStringMap.read({ ...place, name: PEERS_FILE })).get(REFUSED);
   const refusal = value === undefined ? undefined : readRefusal(value);
   if (refusal !== undefined) throw new OpError(refusal.code, `${place.directory}: ${refusal.detail}`);
 }

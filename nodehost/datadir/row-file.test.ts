@@ -5,9 +5,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "node:zlib";
 import { OpError } from "../../shared/errors.js";
-import { readWhole } from "../../shared/files/port.js";
+import { readWholeFile } from "../../shared/files/port.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { RowFile } from "./row-file.js";
+import { DurableStringMap } from "./row-file.js";
 
 const FILE = "/d/rows";
 
@@ -17,8 +17,13 @@ async function disk(): Promise<SimDisk> {
   return files;
 }
 
-function opened(files: SimDisk): Promise<RowFile> {
-  return RowFile.open({ files, directory: "/d", name: "rows", crc32: (bytes, start = 0) => crc32(bytes, start) });
+function opened(files: SimDisk): Promise<DurableStringMap> {
+  return DurableStringMap.open({
+    files,
+    directory: "/d",
+    name: "rows",
+    crc32: (bytes, start = 0) => crc32(bytes, start),
+  });
 }
 
 function code(expected: string): (error: unknown) => boolean {
@@ -80,7 +85,7 @@ test("damage before the last line is reported with file and position, and nothin
   await rows.set("b", "2");
   await rows.set("c", "3");
   await rows.close();
-  const text = Buffer.from(await readWhole(files, FILE)).toString("latin1");
+  const text = Buffer.from(await readWholeFile(files, FILE)).toString("latin1");
   files.flip(FILE, text.indexOf('"b"'));
   await assert.rejects(
     opened(files),
@@ -97,7 +102,7 @@ test("an incomplete last line is removed, and later rows are not lost", async ()
   await rows.set("a", "1");
   await rows.set("b", "2");
   await rows.close();
-  const text = Buffer.from(await readWhole(files, FILE)).toString("latin1");
+  const text = Buffer.from(await readWholeFile(files, FILE)).toString("latin1");
   files.flip(FILE, text.indexOf('"b"'));
   const cut = await opened(files);
   assert.deepEqual([...cut.rows], [["a", "1"]]);
@@ -128,7 +133,7 @@ test("the file does not grow with the number of changes", async () => {
   let largest = 0;
   for (let i = 0; i < 300; i++) {
     await rows.set(`k${i % 5}`, `${i}${value}`);
-    largest = Math.max(largest, (await readWhole(files, FILE)).length);
+    largest = Math.max(largest, (await readWholeFile(files, FILE)).length);
   }
   await rows.close();
   assert.ok(largest < 80_000, `${largest} bytes`);

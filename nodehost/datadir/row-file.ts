@@ -11,7 +11,7 @@
 import * as path from "node:path";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError, toDiskOpError } from "../../shared/errors.js";
-import { type FileHandle, type Files, readWhole } from "../../shared/files/port.js";
+import { type FileHandle, type Files, readWholeFile } from "../../shared/files/port.js";
 import { writeDurably } from "./host-dir.js";
 
 type Change = readonly [key: string, value: string | null];
@@ -21,7 +21,7 @@ const FIRST_LINE: readonly Change[] = [["format", "1"]];
 /** The file is rewritten when it exceeds both this size and four times its last compact size. */
 const REWRITE_BYTES_MIN = 64 * 1024;
 
-export interface RowFileOptions {
+export interface DurableStringMapOptions {
   readonly files: Files;
   readonly directory: string;
   readonly name: string;
@@ -29,8 +29,8 @@ export interface RowFileOptions {
 }
 
 /** A small durable map from string to string, which is kept in memory and in one file. Each entry is a row. */
-export class RowFile {
-  readonly #options: RowFileOptions;
+export class DurableStringMap {
+  readonly #options: DurableStringMapOptions;
   readonly #rows: Map<string, string>;
   #handle: FileHandle | undefined;
   #sizeBytes = 0;
@@ -40,20 +40,20 @@ export class RowFile {
   #next: Promise<void> | undefined;
   #writing: Promise<void> = Promise.resolve();
 
-  private constructor(options: RowFileOptions, rows: Map<string, string>) {
+  private constructor(options: DurableStringMapOptions, rows: Map<string, string>) {
     this.#options = options;
     this.#rows = rows;
   }
 
   /** Reads the rows without changing the file. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
-  static async read({ files, directory, name, crc32 }: RowFileOptions): Promise<Map<string, string>> {
+  static async read({ files, directory, name, crc32 }: DurableStringMapOptions): Promise<Map<string, string>> {
     const file = path.join(directory, name);
-    return (await files.exists(file)) ? readRows(await readWhole(files, file), file, crc32) : new Map();
+    return (await files.exists(file)) ? readRows(await readWholeFile(files, file), file, crc32) : new Map();
   }
 
   /** Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static async open(options: RowFileOptions): Promise<RowFile> {
-    const opened = new RowFile(options, await RowFile.read(options));
+  static async open(options: DurableStringMapOptions): Promise<DurableStringMap> {
+    const opened = new DurableStringMap(options, await DurableStringMap.read(options));
     await opened.#rewrite();
     return opened;
   }

@@ -12,7 +12,7 @@
 import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
 import type { ApplyTrouble } from "../../shared/types/control.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
-import type { Damage } from "../rsm/index.js";
+import type { StateMachineCorruption } from "../rsm/index.js";
 import type { Hello } from "../transport/port.js";
 import { DamagedReplicaTracker } from "./applying/damage-case.js";
 import { ApplyDiagnosis, type ApplyMeasurements } from "./applying/diagnosis.js";
@@ -188,7 +188,7 @@ export class ApplyProgressMonitor {
     });
   }
 
-  #pollDamaged(replica: Replica, open: Case, damage: Damage, nowMs: TimeMs): void {
+  #pollDamaged(replica: Replica, open: Case, damage: StateMachineCorruption, nowMs: TimeMs): void {
     const { shardId, replicaId, raft, rsm, trouble } = replica;
     open.damaged ??= new DamagedReplicaTracker(rsm.applied, this.#runningMs(nowMs));
     open.damaged.poll(damage, rsm.applied, this.#runningMs(nowMs));

@@ -6,7 +6,7 @@ import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { ReplicaKey } from "../logdb/port.js";
-import { completeConfig } from "./common/config.js";
+import { completeReplicaConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { releaseUnusedLogSpace } from "./disk/return-disk.js";
 import { appendDurably } from "./start.js";
@@ -15,14 +15,14 @@ import { appendDurably } from "./start.js";
  * Compacts the log of a stopped replica, and resolves to the last removed index when the change is durable. Rejects
  * with DL_ERR_SHARD_NOT_FOUND, DL_ERR_LOGDB_CORRUPT or DL_ERR_REJECTED.
  */
-export async function compactStopped(ports: ReplicaPorts, key: ReplicaKey): Promise<Index> {
+export async function compactStoppedReplica(ports: ReplicaPorts, key: ReplicaKey): Promise<Index> {
   const { shardId, replicaId } = key;
   const found = ports.logDb.state(key);
   if (found === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} replica ${replicaId}`);
   const { damage, bootstrap, snapshot, first } = found;
   if (damage !== undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `shard ${shardId}: ${damage}`);
   const recorded: ReplicaConfig = { ...JSON.parse(bootstrap.config), shardId, replicaId };
-  const index = (snapshot?.index ?? 0) - completeConfig(recorded).compactionOverhead;
+  const index = (snapshot?.index ?? 0) - completeReplicaConfig(recorded).compactionOverhead;
   if (index < first) return releaseUnusedLogSpace(ports, { ...key, first });
   await appendDurably(ports, { ...key, compactTo: index });
   ports.events({ type: "logCompacted", shardId, replicaId, index });

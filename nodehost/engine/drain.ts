@@ -11,8 +11,8 @@ import { RequestState } from "./requests/requests.js";
 
 const CONCURRENT_TRANSFERS = 64;
 
-/** The parts of the engine that a `Drain` needs. */
-export interface DrainPorts {
+/** The parts of the engine that a `LeadershipDrain` needs. */
+export interface LeadershipDrainPorts {
   readonly now: () => TimeMs;
   /** Times out the request at its deadline. */
   readonly watch: (request: RequestState) => void;
@@ -31,12 +31,12 @@ export interface DrainResult {
 }
 
 /** Moves all leaderships away from this host, and keeps them away until the drain ends. */
-export class Drain {
+export class LeadershipDrain {
   readonly #replicas: ReadonlyMap<ShardId, Replica>;
-  readonly #ports: DrainPorts;
+  readonly #ports: LeadershipDrainPorts;
   #on = false;
 
-  constructor(replicas: ReadonlyMap<ShardId, Replica>, ports: DrainPorts) {
+  constructor(replicas: ReadonlyMap<ShardId, Replica>, ports: LeadershipDrainPorts) {
     this.#replicas = replicas;
     this.#ports = ports;
   }
@@ -102,7 +102,7 @@ interface Move {
   /** After an abort no further leadership is moved or given up. */
   readonly signal: AbortSignal | undefined;
   readonly spread: LeaderSpread;
-  readonly ports: DrainPorts;
+  readonly ports: LeadershipDrainPorts;
 }
 
 /** Tries to transfer the leadership to one voter after another. Returns true if another replica now leads. */

@@ -19,35 +19,35 @@ import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { AbandonedStateMachines } from "./abandoned-machines.js";
 import { ApplyProgressMonitor } from "./apply-watch.js";
-import { Capacity } from "./capacity/capacity.js";
-import type { CapacityParts, HostedReplica } from "./capacity/ports.js";
-import { ClientDelay } from "./common/client-delay.js";
-import { ELECTION_TICKS } from "./common/config.js";
+import { CapacityGuard } from "./capacity/capacity.js";
+import type { CapacityParts, CapacityReplica } from "./capacity/ports.js";
+import { SnapshotLatencyMonitor } from "./common/client-delay.js";
+import { DEFAULT_ELECTION_TICKS } from "./common/config.js";
 import { LeaderlessShards } from "./common/leaderless.js";
-import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
-import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./common/ports.js";
-import { RateLimit } from "./common/rate-limit.js";
+import { type DirectoryRefusal, formatDirectoryRefusal } from "./common/peer-memory.js";
+import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShardStorage } from "./common/ports.js";
+import { SnapshotRateLimiter } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { RequestSequenceStore } from "./common/request-sequences.js";
-import { SendSlots } from "./common/send-slots.js";
+import { SnapshotSendSemaphore } from "./common/send-slots.js";
 import { WalQueue } from "./common/wal-queue.js";
-import { Drain } from "./drain.js";
-import { Handovers } from "./hand-over.js";
+import { LeadershipDrain, type LeadershipDrainPorts } from "./drain.js";
+import { LeadershipHandovers } from "./hand-over.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
-import { ReplicaPacker } from "./packing.js";
-import { Peers } from "./peers.js";
+import { IdleReplicaPacker } from "./packing.js";
+import { PeerVerifier } from "./peers.js";
 import { HostWatch } from "./quiesce/host-watch.js";
 import { Reachability } from "./reachability.js";
-import { type ReloadableConfig, reload } from "./reload.js";
+import { type ReloadableConfig, reloadReplicaConfig } from "./reload.js";
 import type { Replica, TurnPorts } from "./replica.js";
-import { LogQueries } from "./requests/log-query.js";
-import { expire, type RequestState } from "./requests/requests.js";
+import { LogQueryLimiter } from "./requests/log-query.js";
+import { type RequestState, timeOutOverdueRequests } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
 import { SlowDiskMonitor } from "./slow-disk.js";
 import { receiveIncomingSnapshot } from "./snapshot-intake.js";
-import { StallWatch, silenceMaxMs } from "./stall.js";
-import { appendDurably, damageText, type StartSpec, startReplica } from "./start.js";
+import { heartbeatGapMaxMs, StallWatch } from "./stall.js";
+import { appendDurably, permanentStartFailureText, type ReplicaStartSpec, startReplica } from "./start.js";
 import type { TurnContext } from "./turn.js";
 import { TurnLoop } from "./turn-loop.js";
 
@@ -73,7 +73,7 @@ export class Engine {
    * from this map.
    */
   readonly restarts = new Map<ShardId, Restart>();
-  readonly capacity: Capacity;
+  readonly capacity: CapacityGuard;
   readonly slicer: TimeSlicer;
   /**
    * Called for each replica that has started. For replicas that start while the host opens, the call is deferred until
@@ -85,9 +85,9 @@ export class Engine {
   readonly #slowDisk: SlowDiskMonitor;
   readonly #applying: ApplyProgressMonitor;
   readonly #abandoned: AbandonedStateMachines;
-  readonly #receiveRate: RateLimit;
+  readonly #receiveRate: SnapshotRateLimiter;
   readonly #turns: TurnLoop;
-  readonly #peers: Peers;
+  readonly #peers: PeerVerifier;
   #refusal: DirectoryRefusal | undefined;
   #ticker: TimerHandle | undefined;
   readonly #saves: JobQueue;
@@ -95,21 +95,21 @@ export class Engine {
   readonly hosts: HostWatch;
   readonly reachability: Reachability;
   readonly #leaderless: LeaderlessShards;
-  readonly #packing = new ReplicaPacker();
-  readonly logQueries: LogQueries;
-  readonly drain: Drain;
+  readonly #packing = new IdleReplicaPacker();
+  readonly logQueries: LogQueryLimiter;
+  readonly drain: LeadershipDrain;
   readonly slowCalls: SlowCallLogger;
   #closed = false;
   #closing: Promise<void> | undefined;
 
   constructor(options: EngineOptions) {
     const { env, logDb, transport, snapshots, snapshotRates, incarnation, rttMs } = options;
-    const clients = new ClientDelay(env.now);
-    this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond, clients);
+    const clients = new SnapshotLatencyMonitor(env.now);
+    this.#receiveRate = new SnapshotRateLimiter(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
-    this.slicer = new TimeSlicer(env, silenceMaxMs(ELECTION_TICKS, rttMs));
+    this.slicer = new TimeSlicer(env, heartbeatGapMaxMs(DEFAULT_ELECTION_TICKS, rttMs));
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
-    this.logQueries = new LogQueries(logDb);
+    this.logQueries = new LogQueryLimiter(logDb);
     const appended = (hasWaiting: boolean): void => {
       if (hasWaiting) this.capacity.writes.wake();
       this.#turns.appended();
@@ -120,7 +120,8 @@ export class Engine {
     this.hosts = new HostWatch(transport);
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
     this.reachability = new Reachability({ ...options, hosts: this.hosts });
-    this.drain = new Drain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch: (one) => this.watch(one) });
+    const watch: LeadershipDrainPorts["watch"] = (one) => this.watch(one);
+    this.drain = new LeadershipDrain(this.#replicas, { now: env.now, ready, hosts: this.hosts, watch });
     this.slowCalls = new SlowCallLogger(env.logger);
     const context: TurnContext = {
       now: env.now,
@@ -131,10 +132,10 @@ export class Engine {
       slowCalls: this.slowCalls,
     };
     this.#turns = new TurnLoop({ env, tickMs: rttMs, context, hosts: this.hosts, stall });
-    const handovers = new Handovers(env.logger, env.now);
+    const handovers = new LeadershipHandovers(env.logger, env.now);
     const giveUp: CapacityParts["giveUp"] = (replica, error) => void this.#giveUp(replica, error);
     const replicas = this.#replicas;
-    this.capacity = new Capacity({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
+    this.capacity = new CapacityGuard({ env, logDb, wal: this.#wal, transport, handovers, replicas, giveUp });
     this.#ports = {
       env,
       logger: env.logger,
@@ -152,9 +153,9 @@ export class Engine {
       slicer: this.slicer,
       diskChanges: new UncommittedChangeBudget(),
       diskShared: {},
-      sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
-      sendSlots: new SendSlots(env.timers),
-      restoreRate: new RateLimit(env, 0, clients),
+      sendRate: new SnapshotRateLimiter(env, snapshotRates.sendBytesPerSecond, clients),
+      sendSlots: new SnapshotSendSemaphore(env.timers),
+      restoreRate: new SnapshotRateLimiter(env, 0, clients),
       peers: options.peers,
       builder: new BlockBuilder(),
       sequences: new RequestSequenceStore(),
@@ -171,7 +172,7 @@ export class Engine {
     };
     this.#applying = new ApplyProgressMonitor(this.#ports, this.#replicas);
     this.#abandoned = new AbandonedStateMachines(env);
-    this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
+    this.#peers = new PeerVerifier({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     const isHoldingBack = (): boolean => this.capacity.writes.hasWaiting && this.#wal.window.isSlow;
     const appendAgeMs = (): number => logDb.appendAgeMs();
     this.#slowDisk = new SlowDiskMonitor({ rttMs, logger: env.logger, appendAgeMs, isHoldingBack });
@@ -226,7 +227,7 @@ export class Engine {
    * Starts a replica: as an initial member, as a joining member, or from its existing data (start.ts). Resolves when it
    * has restored its snapshot and runs.
    */
-  async startReplica(spec: StartSpec): Promise<Replica> {
+  async startReplica(spec: ReplicaStartSpec): Promise<Replica> {
     const { shardId } = spec.config;
     this.#checkTakesPart();
     if (this.#replicas.has(shardId) || this.#locks.has(shardId)) {
@@ -248,7 +249,7 @@ export class Engine {
         this.#checkTakesPart();
         this.#replicas.set(shardId, replica);
         this.#broken.delete(shardId);
-        this.slicer.fitInto(silenceMaxMs(replica.config.electionTicks, this.#options.rttMs));
+        this.slicer.fitInto(heartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
         this.#slowDisk.expect(replica);
         this.#applying.started();
         this.drain.started(replica);
@@ -267,8 +268,8 @@ export class Engine {
     });
   }
 
-  #noteDamage({ app, config: { shardId, replicaId } }: StartSpec, error: unknown): void {
-    const fault = this.#options.logDb.state({ shardId, replicaId })?.fence ?? damageText(error);
+  #noteDamage({ app, config: { shardId, replicaId } }: ReplicaStartSpec, error: unknown): void {
+    const fault = this.#options.logDb.state({ shardId, replicaId })?.fence ?? permanentStartFailureText(error);
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
   }
 
@@ -276,7 +277,7 @@ export class Engine {
    * Stops a new replica whose data does not fit. Stopping immediately frees the replica's heap or ends its snapshot
    * transfer. The masters learn of the fault, and remove the member and its data.
    */
-  async #giveUp({ shardId, replicaId, app }: HostedReplica, error: OpError): Promise<void> {
+  async #giveUp({ shardId, replicaId, app }: CapacityReplica, error: OpError): Promise<void> {
     this.#broken.set(shardId, { shardId, replicaId, app, fault: error.message });
     // Ignore the error: the replica is stopped even if its state machine fails to close.
     await this.stopReplica(shardId, replicaId).catch(() => {});
@@ -377,7 +378,7 @@ export class Engine {
    * Runs `work` on the data of a stopped shard. The shard cannot start while `work` runs. Rejects with
    * DL_ERR_SHARD_NOT_STOPPED if the shard runs.
    */
-  async whileStopped<T>(shardId: ShardId, work: (shard: StoppedShard) => Promise<T>): Promise<T> {
+  async whileStopped<T>(shardId: ShardId, work: (shard: StoppedShardStorage) => Promise<T>): Promise<T> {
     this.#checkTakesPart();
     if (this.#replicas.has(shardId) || this.#locks.has(shardId)) throw new OpError("DL_ERR_SHARD_NOT_STOPPED");
     const { logDb, snapshots } = this.#ports;
@@ -400,8 +401,8 @@ export class Engine {
   /** Changes settings of a running replica; see reload.ts. */
   reload(replica: Replica, changes: ReloadableConfig): void {
     this.hosts.inform(replica);
-    reload(replica, changes, this.#ports);
-    this.slicer.fitInto(silenceMaxMs(replica.config.electionTicks, this.#options.rttMs));
+    reloadReplicaConfig(replica, changes, this.#ports);
+    this.slicer.fitInto(heartbeatGapMaxMs(replica.config.electionTicks, this.#options.rttMs));
   }
 
   // From the transport.
@@ -475,7 +476,7 @@ export class Engine {
       const { shardId, replicaId } = key;
       if (this.#replicas.has(shardId)) continue;
       const app = logDb.state(key)?.bootstrap.app ?? "";
-      this.#broken.set(shardId, { shardId, replicaId, app, fault: refusedFault(refusal) });
+      this.#broken.set(shardId, { shardId, replicaId, app, fault: formatDirectoryRefusal(refusal) });
     }
     events({ ...refusal, type: "directoryRefused" });
   }
@@ -561,7 +562,7 @@ export class Engine {
     this.#peers.tick(nowMs);
     this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.quiescedCount === this.#replicas.size);
     this.#packing.tick(nowMs, this.#replicas.values(), this.#turns.counts.steps);
-    expire(this.#watched, nowMs);
+    timeOutOverdueRequests(this.#watched, nowMs);
     this.#turns.tick(nowMs);
     this.#applying.tick(nowMs, this.#turns.counts.steps);
     const handedOver = this.#slowDisk.check(this.#replicas.values(), this.#options.env.now());

@@ -56,7 +56,7 @@ interface Attempts {
 }
 
 /** The leaderships that this host is giving away. */
-export class Handovers {
+export class LeadershipHandovers {
   readonly #logger: Logger;
   readonly #now: () => TimeMs;
   readonly #open = new Map<HandoverReplica, Attempts>();

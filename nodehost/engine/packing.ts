@@ -12,7 +12,7 @@ const AFTER_MS_MAX = 5_000;
 const POLL_MS = 1_000;
 
 /** Finds the replicas that have been idle for a while, and converts their state into a form that needs less memory. */
-export class ReplicaPacker {
+export class IdleReplicaPacker {
   #polledMs: TimeMs = Number.NEGATIVE_INFINITY;
   /**
    * The value of `steps` (how often the engine has processed any replica) at the last scan. Set only if that scan found

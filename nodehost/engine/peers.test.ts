@@ -1,8 +1,8 @@
 /** Messages that are dropped before they reach the queue of a replica. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BlockBody, EntryType, singleEntryBody } from "../../shared/raft/block.js";
-import { compressBody } from "../../shared/raft/compressed-block.js";
+import { type BlockBody, EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
+import { compressBlockBody } from "../../shared/raft/compressed-block.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { compress } from "../rsm/index.js";
 import { canDecompressProposal } from "./peers.js";
@@ -14,8 +14,8 @@ function propose(body: BlockBody): Message {
 }
 
 test("a compressed proposal that cannot be expanded is refused: applied, it would stop every replica", () => {
-  const plain = singleEntryBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
-  const packed = compressBody(plain, compress);
+  const plain = singleEntryBlockBody(EntryType.Application, KEY, Buffer.alloc(1000, "x"));
+  const packed = compressBlockBody(plain, compress);
   assert.ok(packed.bytes.length < plain.bytes.length);
   assert.ok(canDecompressProposal(propose(plain)));
   assert.ok(canDecompressProposal(propose(packed)));

@@ -1,11 +1,11 @@
 /**
- * Combines the checks that detect lost or copied data directories. `PeerDataDirs` decides whose messages are accepted.
- * `IdentityCheck` decides whether the replicas of this host may take part in Raft. `DurabilityHeartbeat` tells other
- * hosts how far this host's log is durable.
+ * Combines the checks that detect lost or copied data directories. `PeerDataDirGuard` decides whose messages are
+ * accepted. `IdentityCheck` decides whether the replicas of this host may take part in Raft. `DurabilityHeartbeat`
+ * tells other hosts how far this host's log is durable.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
-import { expandBytes, isCompressed } from "../../shared/raft/compressed-block.js";
+import { isCompressedBlock, uncompressBlockBytes } from "../../shared/raft/compressed-block.js";
 import { HostMessageType, type Message, MessageType, type WireMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
@@ -16,33 +16,33 @@ import type { ApplyProgressMonitor } from "./apply-watch.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { HostProbes } from "./identity/host-probes.js";
 import { IdentityCheck } from "./identity/identity-check.js";
-import { PeerDataDirs } from "./identity/peer-data-dirs.js";
+import { PeerDataDirGuard } from "./identity/peer-data-dirs.js";
 import type { Replica } from "./replica.js";
 
-export interface PeersOptions {
+export interface PeerVerifierOptions {
   readonly ports: ReplicaPorts;
   readonly replicas: ReadonlyMap<ShardId, Replica>;
   readonly applying: Pick<ApplyProgressMonitor, "onQuery" | "onAnswer">;
 }
 
 /** Runs the identity checks between this host and its peers, which detect lost or copied data directories. */
-export class Peers {
-  readonly #options: PeersOptions;
-  readonly #peerDataDirs: PeerDataDirs;
+export class PeerVerifier {
+  readonly #options: PeerVerifierOptions;
+  readonly #peerDataDirs: PeerDataDirGuard;
   readonly #identityCheck: IdentityCheck;
   readonly #beat: DurabilityHeartbeat;
   readonly probes: HostProbes;
   #isInFrame = false;
   #isFlushDue = false;
 
-  constructor(options: PeersOptions) {
+  constructor(options: PeerVerifierOptions) {
     this.#options = options;
     const { ports, replicas } = options;
     const flush = (): void => this.#flush();
     const replica = (shardId: ShardId): Replica | undefined => replicas.get(shardId);
     const deliver = (from: Hello, message: Message): void =>
       this.#addressee(message)?.deliver(message, from.hostId, ports.env.now());
-    this.#peerDataDirs = new PeerDataDirs({ ports, replica, deliver, flush });
+    this.#peerDataDirs = new PeerDataDirGuard({ ports, replica, deliver, flush });
     this.#identityCheck = new IdentityCheck({ ports, replica, flush });
     this.#beat = new DurabilityHeartbeat(ports.logDb, ports.transport);
     this.probes = new HostProbes(ports);
@@ -120,7 +120,7 @@ export class Peers {
     }
   }
 
-  /** Checks the data directory of a snapshot's sender; see `PeerDataDirs.admitStream`. */
+  /** Checks the data directory of a snapshot's sender; see `PeerDataDirGuard.admitStream`. */
   admitStream(from: Hello, header: SnapshotHeader): Promise<void> {
     return this.#peerDataDirs.admitStream(from, header);
   }
@@ -155,9 +155,9 @@ export class Peers {
  * stop every replica that applies it.
  */
 export function canDecompressProposal(message: Message): boolean {
-  if (message.type !== MessageType.Propose || !isCompressed(message.body.bytes)) return true;
+  if (message.type !== MessageType.Propose || !isCompressedBlock(message.body.bytes)) return true;
   try {
-    expandBytes(message.body.bytes, uncompress);
+    uncompressBlockBytes(message.body.bytes, uncompress);
     return true;
   } catch (error) {
     if (error instanceof MalformedError) return false;

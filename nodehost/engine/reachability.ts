@@ -2,7 +2,7 @@
  * Tracks in which directions messages pass between this host and its peers. Each host sends on connections that it
  * opens itself, so one direction can work without the other, as when a DNS cache still holds a pod's old address.
  */
-import { type OpError, systemCode } from "../../shared/errors.js";
+import { type OpError, systemErrorCode } from "../../shared/errors.js";
 import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
 
 /**
@@ -24,7 +24,7 @@ const RECENT_MS = 3_000;
  *   that has not started. It also happens with any resolver if this host is cut off from the network.
  * - `silent`: nothing is known. Either the peer's machine is off, or this host is partitioned from it.
  */
-export type PeerState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";
+export type PeerConnectionState = "connected" | "outboundOnly" | "inboundOnly" | "stopped" | "unresolved" | "silent";
 
 export interface ReachabilityPorts {
   readonly env: { readonly now: () => TimeMs };
@@ -48,12 +48,12 @@ export class Reachability {
   }
 
   onUnreachable(target: Target, error: OpError | undefined): void {
-    if (STOPPED_CODES.includes(systemCode(error?.cause) ?? "")) this.#failures.set(target, "stopped");
+    if (STOPPED_CODES.includes(systemErrorCode(error?.cause) ?? "")) this.#failures.set(target, "stopped");
     else if (isLookupError(error?.cause)) this.#failures.set(target, "unresolved");
     else this.#failures.delete(target);
   }
 
-  stateOf(target: Target): PeerState {
+  stateOf(target: Target): PeerConnectionState {
     const { transport, hosts, env } = this.#ports;
     const hostId = transport.hostAt(target);
     if (hostId !== undefined) return this.#senders.has(hostId) ? "connected" : "outboundOnly";

@@ -6,7 +6,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
-import { completeConfig, type FullReplicaConfig, toUserConfig } from "./common/config.js";
+import { completeReplicaConfig, type FullReplicaConfig, toUserConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { tunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
@@ -42,7 +42,7 @@ export interface ReloadableReplica {
  * Applies `changes` to the settings of a running replica, either all of them or none. Throws DL_ERR_INVALID_CONFIG,
  * which names the field.
  */
-export function reload(
+export function reloadReplicaConfig(
   replica: ReloadableReplica,
   changes: ReloadableConfig,
   { env, rttMs }: Pick<ReplicaPorts, "env" | "rttMs">,
@@ -53,7 +53,7 @@ export function reload(
     throw new OpError("DL_ERR_INVALID_CONFIG", what);
   }
   const { autoPromote, ...config } = replica.config;
-  const full = completeConfig({
+  const full = completeReplicaConfig({
     ...toUserConfig(config),
     ...(autoPromote === undefined ? {} : { autoPromote }),
     ...changes,

@@ -13,28 +13,39 @@ import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/
 import { QueueLoadShedder } from "../../shared/scheduling/queue-wait.js";
 import { ShardQueue } from "../../shared/scheduling/shard-queue.js";
 import type { CallDeadline, WriteRefusal } from "../../shared/types/capacity.js";
-import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
+import { type ApplyTrouble, applyTroubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
-import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
+import {
+  type ConfigChange,
+  type Membership,
+  memberAddressOf,
+  type Role,
+  roleOf,
+} from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
-import type { Output, RaftCore, RaftStatus, RaftUpdate } from "../raft/types.js";
+import type { RaftCore, RaftOutput, RaftStatus, RaftUpdate } from "../raft/types.js";
 import type { Result } from "../rsm/state-machine.js";
-import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
+import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmListener } from "../rsm/types.js";
 import { ApplyDelay } from "./applying/apply-delay.js";
 import { ApplyLoop, type ApplyLoopListener } from "./applying/apply-loop.js";
-import { type Capacity, writerKindOf } from "./capacity/capacity.js";
-import { DelayedProposals, type Proposal, type ProposalDelayReason } from "./capacity/held-proposals.js";
+import { type CapacityGuard, writerKindOf } from "./capacity/capacity.js";
+import { DelayedProposals, type ProposalDelayReason, type UnsequencedProposal } from "./capacity/held-proposals.js";
 import type { FullReplicaConfig } from "./common/config.js";
-import { type ItemWithDeadline, UNARMED } from "./common/deadlines.js";
+import { type ItemWithDeadline, NO_DEADLINE_SLOT } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
-import { refusedFault } from "./common/peer-memory.js";
+import { formatDirectoryRefusal } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import type { Handovers } from "./hand-over.js";
+import type { LeadershipHandovers } from "./hand-over.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import { HostWatchState, type WatchedReplica } from "./quiesce/host-table.js";
-import type { LeaderRequests } from "./requests/leader-requests.js";
-import { witnessRefusal } from "./requests/proposal-queue.js";
-import { INITIAL_REQUEST_COUNTS, type RequestCounts, RequestTracker, sizeInLog } from "./requests/request-tracker.js";
+import type { PendingTransferAndPromotions } from "./requests/leader-requests.js";
+import { checkWitnessProposal } from "./requests/proposal-queue.js";
+import {
+  admissionBytesOf,
+  INITIAL_REQUEST_COUNTS,
+  type RequestCounts,
+  RequestTracker,
+} from "./requests/request-tracker.js";
 import { NewProposal, type RequestState } from "./requests/requests.js";
 import type { SnapshottingReplica } from "./snapshots/snapshot-outbox.js";
 import { type SnapshotRestoreListener, SnapshotRestorer } from "./snapshots/snapshot-restorer.js";
@@ -59,8 +70,8 @@ export interface ReplicaParts {
 /** The parts of the engine that run replicas. */
 export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
-  readonly handovers: Handovers;
-  readonly capacity: Capacity;
+  readonly handovers: LeadershipHandovers;
+  readonly capacity: CapacityGuard;
   /** Schedules the replica for the engine's next turn, its batched pass over replicas (engine/turn.ts). */
   ready(replica: Replica): void;
   /**
@@ -79,7 +90,13 @@ interface BeatPort {
 
 /** One replica on this host: its Raft core, its state machine and its pending requests. */
 export class Replica
-  implements RsmSink, ApplyLoopListener, SnapshotRestoreListener, SnapshottingReplica, ItemWithDeadline, WatchedReplica
+  implements
+    RsmListener,
+    ApplyLoopListener,
+    SnapshotRestoreListener,
+    SnapshottingReplica,
+    ItemWithDeadline,
+    WatchedReplica
 {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
@@ -95,7 +112,7 @@ export class Replica
   #counts: RequestCounts;
   /** True while the replica is queued for the engine's next turn (turn.ts). */
   scheduled = false;
-  armedSlot = UNARMED;
+  armedSlot = NO_DEADLINE_SLOT;
   readonly watched = new HostWatchState();
   /** Reason why this replica no longer works, or empty. A replica with a fault only waits to be stopped. */
   fault = "";
@@ -220,7 +237,7 @@ export class Replica
    */
   get waiting(): string {
     if (!this.working) return "";
-    if (this.trouble !== undefined) return troubleText(this.trouble);
+    if (this.trouble !== undefined) return applyTroubleText(this.trouble);
     return this.hold || this.#ports.leaderless.why(this) || this.#ports.capacity.whyLogGrows(this);
   }
 
@@ -369,7 +386,7 @@ export class Replica
       return undefined;
     }
     const refusal =
-      witnessRefusal(this.config, type) ??
+      checkWitnessProposal(this.config, type) ??
       tracker.refusal(commands) ??
       capacity.check(this, request, type, commands) ??
       // Membership changes are exempt from the queue limits: a repair must not wait for a burst of writes, and at most
@@ -402,7 +419,7 @@ export class Replica
     const { window } = this.#tracker();
     // A new leader of an overloaded shard inherits a backlog, which its window would mistake for the base delay.
     if (!window.isMeasured && this.applyDelay?.isOftenLate(nowMs) === true) window.expectQueue(nowMs);
-    if (!window.hasCapacity(call, sizeInLog(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
+    if (!window.hasCapacity(call, admissionBytesOf(count, bytes), nowMs)) return this.#needsNoWindow(nowMs);
     // All shards share the host's log. For a shard with nothing in flight, the limit of that log is doubled, so that
     // this shard can overtake the shards that have filled the log.
     return this.#ports.wal.window.hasCapacity(call, bytes, nowMs, window.isEmpty ? 2 : 1) || this.#needsNoWindow(nowMs);
@@ -410,7 +427,7 @@ export class Replica
 
   /** Makes `fitsInLog` count commands that will enter the log in the engine's next pass. */
   reserveLog(count: number, bytes: number): void {
-    this.#tracker().window.reserve(sizeInLog(count, bytes));
+    this.#tracker().window.reserve(admissionBytesOf(count, bytes));
     this.#ports.wal.window.reserve(bytes);
   }
 
@@ -460,7 +477,7 @@ export class Replica
     this.ready();
   }
 
-  #holdProposal(proposal: Proposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
+  #holdProposal(proposal: UnsequencedProposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
     const { capacity, env, slicer } = this.#ports;
     this.#held ??= new DelayedProposals(
       (next, nowMs) => this.#submitHeld(next, nowMs),
@@ -477,7 +494,7 @@ export class Replica
    * the disk.
    */
   #submitHeld(
-    { request, type, commands, session }: Proposal,
+    { request, type, commands, session }: UnsequencedProposal,
     nowMs: TimeMs,
   ): OpError | ProposalDelayReason | undefined {
     if (!this.serving) return this.whyNotWorking();
@@ -526,7 +543,7 @@ export class Replica
   }
 
   /** Adds a request that only a leader can serve. The caller must watch its deadline. */
-  askLeader(add: (requests: LeaderRequests) => OpError | undefined): OpError | undefined {
+  askLeader(add: (requests: PendingTransferAndPromotions) => OpError | undefined): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
     this.#asked = true;
     this.ready();
@@ -626,7 +643,7 @@ export class Replica
     if (this.openProposals > 0) this.#ports.slicer.calls.meter.addApplying(tookMs);
   }
 
-  // Results from the state machine (RsmSink).
+  // Results from the state machine (RsmListener).
 
   onResult(sequence: number, index: Index, result: Result): void {
     this.#requests?.answered(sequence);
@@ -677,7 +694,9 @@ export class Replica
     if (!this.working) return;
     this.#ports.logger.error({ shardId: this.shardId, replicaId: this.replicaId, code, why }, "replica fenced");
     this.#endAs(
-      code === "DL_ERR_REPLICA_FENCED" ? STABLE_ERROR_PHRASES.fenced + why : refusedFault({ code, detail: why }),
+      code === "DL_ERR_REPLICA_FENCED"
+        ? STABLE_ERROR_PHRASES.fenced + why
+        : formatDirectoryRefusal({ code, detail: why }),
       code,
     );
   }
@@ -740,7 +759,7 @@ export class Replica
     return { shardId: this.shardId, replicaId: this.replicaId };
   }
 
-  #perform(out: Output): void {
+  #perform(out: RaftOutput): void {
     if (out.update !== undefined) this.#persist(out.update);
     if (out.restore !== undefined) {
       this.#restorer ??= new SnapshotRestorer(this.rsm, this);
@@ -870,7 +889,7 @@ class Routes {
     if (type === MessageType.Propose) this.#forwardedMs = nowMs;
     else if (this.#forwardedMs !== undefined && nowMs - this.#forwardedMs > FORWARDING_MS)
       this.#forwardedMs = undefined;
-    if (lineage <= membership.lineage && targetOf(membership, peer) !== undefined) return;
+    if (lineage <= membership.lineage && memberAddressOf(membership, peer) !== undefined) return;
     this.#strangers ??= new Map();
     if (this.#strangers.has(peer) || this.#strangers.size < ROUTES_MAX) this.#strangers.set(peer, hostId);
   }
@@ -880,7 +899,7 @@ class Routes {
       // A joining replica replays memberships from before a recovery from a lost quorum. The recovery may have moved
       // the leader to another host. So with such an old membership, prefer the host that sent the peer's messages.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
-      const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
+      const target = moved ?? memberAddressOf(membership, message.to) ?? this.#strangers?.get(message.to);
       const isNotice = message.type === MessageType.Replicate && message.blocks.length === 0;
       if (target !== undefined) this.#send(target, message, isNotice && this.#forwardedMs === undefined);
     }

@@ -4,7 +4,7 @@
  */
 import type { Logger } from "../../shared/env/env.js";
 import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
-import { targetOf } from "../../shared/types/membership.js";
+import { memberAddressOf } from "../../shared/types/membership.js";
 import type { RaftCore } from "../raft/types.js";
 import { bestTransferTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
@@ -216,7 +216,7 @@ function hostsAhead(replicas: Iterable<SlowDiskReplica>, share: number): Set<Tar
     if (!working || raft.role !== "leader") continue;
     const { peers, membership, durable, last } = raft.status();
     for (const { replicaId, match } of peers) {
-      const target = targetOf(membership, replicaId);
+      const target = memberAddressOf(membership, replicaId);
       const lead = Math.max(0, match - durable) - share * (last - durable);
       if (target !== undefined) leads.set(target, (leads.get(target) ?? 0) + lead);
     }

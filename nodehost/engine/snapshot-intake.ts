@@ -9,7 +9,7 @@ import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import type { SnapshotSpaceGuard } from "./capacity/snapshot-space.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import type { RateLimit } from "./common/rate-limit.js";
+import type { SnapshotRateLimiter } from "./common/rate-limit.js";
 import type { Replica } from "./replica.js";
 
 /** A snapshot that another host is sending: the sender, the snapshot's header, and its bytes. */
@@ -32,7 +32,7 @@ export async function receiveIncomingSnapshot(
   replica: Replica | undefined,
   incoming: IncomingSnapshot,
   ports: ReplicaPorts,
-  { rate, space }: { readonly rate: RateLimit; readonly space: SnapshotSpaceGuard },
+  { rate, space }: { readonly rate: SnapshotRateLimiter; readonly space: SnapshotSpaceGuard },
 ): Promise<void> {
   const { from, header, chunks } = incoming;
   const { shardId, to, term, lineage, snapshot } = header;

@@ -21,7 +21,7 @@ const ROUND_TICKS = 2;
  * latest event loop iteration, so the peer counts that iteration as silence too. The second margin is one tick for the
  * network, and for iterations of varying length.
  */
-export function silenceMaxMs(electionTicks: number, tickMs: number): number {
+export function heartbeatGapMaxMs(electionTicks: number, tickMs: number): number {
   return (electionTicks - ROUND_TICKS - 1) * tickMs;
 }
 

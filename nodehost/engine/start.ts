@@ -11,7 +11,7 @@
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
-import { logFieldsOf } from "../../shared/text/thrown.js";
+import { errorLogFields } from "../../shared/text/thrown.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
@@ -22,7 +22,7 @@ import {
   type MachinePlace,
   type ReplicaStateMachine,
   Rsm,
-  type RsmSink,
+  type RsmListener,
   type StateMachineWithKind,
   WitnessRsm,
 } from "../rsm/index.js";
@@ -35,7 +35,7 @@ import { raftConfig } from "./raft-config.js";
 import { Replica, type TurnPorts } from "./replica.js";
 
 /** Describes a replica to start: its configuration, its state machine, and whether it is an initial member or joins. */
-export interface StartSpec {
+export interface ReplicaStartSpec {
   readonly config: FullReplicaConfig;
   /** Name of the registered app; "" for a state machine that was passed in code. */
   readonly app: string;
@@ -56,7 +56,7 @@ export interface StartSpec {
   readonly signal?: AbortSignal | undefined;
 }
 
-interface MadeSpec extends StartSpec {
+interface MadeSpec extends ReplicaStartSpec {
   readonly machine: StateMachineWithKind | undefined;
 }
 
@@ -71,7 +71,7 @@ const NO_PLACE: MachinePlace = { dataDir: "" };
 
 /** Creates a replica that is ready to run. */
 export async function startReplica(
-  spec: StartSpec,
+  spec: ReplicaStartSpec,
   ports: TurnPorts,
   machines: StateMachineDirectoryStore,
 ): Promise<StartedReplica> {
@@ -91,7 +91,7 @@ export async function startReplica(
  * Returns the text for an error that will always prevent this replica from starting, so that the replica is reported
  * and replaced. Returns "" for other errors.
  */
-export function damageText(error: unknown): string {
+export function permanentStartFailureText(error: unknown): string {
   if (isOpError(error) && error.code === "DL_ERR_HEAP_FULL") return errorText(error);
   const damaged = error instanceof MachineFailure || (isOpError(error) && DAMAGE.includes(error.code));
   return damaged ? `damaged: ${errorText(error)}` : "";
@@ -108,7 +108,7 @@ interface Prepared {
  * if there is none. An initial member may need the other members to confirm its first start (see identity-check.ts).
  * That need is recorded durably before the bootstrap record is written.
  */
-async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prepared> {
+async function prepareRecord(spec: ReplicaStartSpec, ports: ReplicaPorts): Promise<Prepared> {
   const key = { shardId: spec.config.shardId, replicaId: spec.config.replicaId };
   const name = `shard ${key.shardId} replica ${key.replicaId}`;
   const found = ports.logDb.state(key);
@@ -183,7 +183,7 @@ async function makeReplica(spec: MadeSpec, found: RecoveredReplica, ports: TurnP
   return replica;
 }
 
-function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, sink: RsmSink): ReplicaStateMachine {
+function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, sink: RsmListener): ReplicaStateMachine {
   const { config, machine } = spec;
   const { incarnation, snapshots: store, wait } = ports;
   const { shardId, replicaId, snapshotCompression } = config;
@@ -246,7 +246,7 @@ async function readAll(ports: ReplicaPorts, found: RecoveredReplica, from: Index
   return blocks;
 }
 
-function firstUpdate(spec: StartSpec, ports: ReplicaPorts): LogUpdate {
+function firstUpdate(spec: ReplicaStartSpec, ports: ReplicaPorts): LogUpdate {
   const { kind, config } = spec;
   const { shardId, replicaId } = config;
   const initial: Membership = { ...emptyMembership(), voters: new Map(spec.initialMembers) };
@@ -264,7 +264,7 @@ function firstUpdate(spec: StartSpec, ports: ReplicaPorts): LogUpdate {
   return { shardId, replicaId, bootstrap, hardState, blocks: [block] };
 }
 
-function checkInitialMembers(spec: StartSpec, name: string): void {
+function checkInitialMembers(spec: ReplicaStartSpec, name: string): void {
   const { initialMembers, config } = spec;
   if (!initialMembers.has(config.replicaId)) {
     const ids = [...initialMembers.keys()].join(", ");
@@ -276,7 +276,7 @@ function checkInitialMembers(spec: StartSpec, name: string): void {
   }
 }
 
-function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: string): void {
+function checkSameBootstrap(record: BootstrapRecord, spec: ReplicaStartSpec, name: string): void {
   if (spec.kind !== record.kind) {
     const what = `${name}: machine kind ${spec.kind}, first started as ${record.kind}`;
     throw new OpError("DL_ERR_BOOTSTRAP_MISMATCH", what);
@@ -298,7 +298,7 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
  * before the replica, and call nothing until the replica exists. The link is one object without closures. That saves
  * memory, because a host has tens of thousands of replicas.
  */
-class ReplicaLink implements RsmSink, LogReadListener {
+class ReplicaLink implements RsmListener, LogReadListener {
   /** Set once, when the replica is created. */
   replica: Replica | undefined;
   readonly #config: FullReplicaConfig;
@@ -316,7 +316,7 @@ class ReplicaLink implements RsmSink, LogReadListener {
    */
   onMachineError(method: string, error: unknown): void {
     const { shardId, replicaId } = this.#config;
-    const fields = logFieldsOf(error);
+    const fields = errorLogFields(error);
     if (this.#lastError === `${method} ${fields.text}`) return;
     this.#lastError = `${method} ${fields.text}`;
     this.#ports.env.logger.error({ shardId, replicaId, method, ...fields }, "the state machine threw");
@@ -334,7 +334,7 @@ class ReplicaLink implements RsmSink, LogReadListener {
     this.replica?.onRejected(sequence, index, code);
   }
 
-  onConfigChange(...change: Parameters<RsmSink["onConfigChange"]>): void {
+  onConfigChange(...change: Parameters<RsmListener["onConfigChange"]>): void {
     this.replica?.onConfigChange(...change);
   }
 

@@ -11,7 +11,7 @@ const WAIT_MAX_MS = 2;
 const HURRY_TICKS = 2;
 
 /** The dependencies of a `TurnPacer`, which decides when the engine begins its next pass over its replicas. */
-export interface PaceOptions {
+export interface TurnPacerOptions {
   readonly timers: Timers;
   /** True while an append is in progress. */
   readonly writing: () => boolean;
@@ -26,7 +26,7 @@ export interface PaceOptions {
  * next few ticks. A slow disk therefore does not delay work that does not need the disk.
  */
 export class TurnPacer {
-  readonly #options: PaceOptions;
+  readonly #options: TurnPacerOptions;
   #next: TimerHandle | undefined;
   #waitTimer: TimerHandle | undefined;
   /** True if `WAIT_MAX_MS` passed before the append had finished. */
@@ -36,7 +36,7 @@ export class TurnPacer {
   #parts = 0;
   #stopped = false;
 
-  constructor(options: PaceOptions) {
+  constructor(options: TurnPacerOptions) {
     this.#options = options;
   }
 

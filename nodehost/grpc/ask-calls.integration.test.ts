@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { Access } from "../../shared/access/index.js";
-import { askHost } from "../../shared/client/port.js";
-import { MASTER_SERVICE, NODE_HOST_SERVICE, nodeHostInfoToWire, serve } from "../../shared/wire/index.js";
+import { fetchHostIdentity } from "../../shared/client/port.js";
+import { createGrpcHandlers, MASTER_SERVICE, NODE_HOST_SERVICE, nodeHostInfoToWire } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { eventually } from "../../test/kit/wait.js";
@@ -19,11 +19,15 @@ test("a host answers for itself and for members of its deployment, and masters a
   const [relay, target] = [0, 1].map((i) => d.hosts.get(i));
   assert.ok(relay !== undefined && target !== undefined);
   const { apiAddress } = relay;
-  assert.equal((await askHost(ACCESS, { apiAddress })).hostId, relay.hostId);
-  const answer = await eventually("it is passed on", () => askHost(ACCESS, { apiAddress, about: target.hostId }));
+  assert.equal((await fetchHostIdentity(ACCESS, { apiAddress })).hostId, relay.hostId);
+  const answer = await eventually("it is passed on", () =>
+    fetchHostIdentity(ACCESS, { apiAddress, about: target.hostId }),
+  );
   assert.deepEqual([answer.hostId, answer.dataSetId], [target.hostId, target.identity.dataSetId]);
   assert.equal(answer.replicas[0]?.replicaId, target.getShardInfo(1).replicaId);
-  await assert.rejects(askHost(ACCESS, { apiAddress, about: target.apiAddress }), { code: "DL_ERR_HOST_NOT_FOUND" });
+  await assert.rejects(fetchHostIdentity(ACCESS, { apiAddress, about: target.apiAddress }), {
+    code: "DL_ERR_HOST_NOT_FOUND",
+  });
 
   for (const i of [0, 1, 2]) d.broker.cut(`host-${i}`);
   await eventually("the masters know that the hosts run", async () => {
@@ -46,11 +50,11 @@ test("a host without the call is asked for its report, and passes nothing on", a
   const server = new Server();
   server.addService(
     service,
-    serve(service, { getNodeHostInfo: async () => nodeHostInfoToWire(report) }, () => {}),
+    createGrpcHandlers(service, { getNodeHostInfo: async () => nodeHostInfoToWire(report) }, () => {}),
   );
   const apiAddress = await bindServer(server, "127.0.0.1:0");
   t.after(() => closeServer(server));
   const { deploymentId } = report;
-  assert.deepEqual(await askHost(ACCESS, { apiAddress }), { deploymentId, hostId, dataSetId, replicas: [] });
-  await assert.rejects(askHost(ACCESS, { apiAddress, about: hostId }), { code: "DL_ERR_NOT_IMPLEMENTED" });
+  assert.deepEqual(await fetchHostIdentity(ACCESS, { apiAddress }), { deploymentId, hostId, dataSetId, replicas: [] });
+  await assert.rejects(fetchHostIdentity(ACCESS, { apiAddress, about: hostId }), { code: "DL_ERR_NOT_IMPLEMENTED" });
 });

@@ -8,15 +8,20 @@ import { isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { CallPacker, PACKED_BYTES_MAX } from "../../shared/objects/call-block.js";
 import { unwrapAnswer } from "../../shared/objects/handle.js";
-import { operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { CallBatch, ObjectCall } from "../../shared/objects/port.js";
-import { CallMemory } from "../../shared/wire/call-memory.js";
-import { type AnswerSent, type BlockSent, CALLS, type CallsReplySent } from "../../shared/wire/calls.js";
+import { CallMemoryBudget } from "../../shared/wire/call-memory.js";
+import {
+  CALLS_STREAM_METHOD,
+  type OutgoingAnswer,
+  type OutgoingCallBlock,
+  type OutgoingCallsReply,
+} from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, encodeValue, isRefusal, objectApp, objectCalls, Refusal } from "../objects.js";
-import { type BlockStream, CallBlockAnswers } from "./block-answers.js";
+import { CallBlockAnswers, type CallBlockStream } from "./block-answers.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
@@ -163,7 +168,11 @@ test("calls with other deadlines, clients or signals do not depend on each other
 test("a block reaches no operation and no page's type, and a malformed one starts nothing", async (t) => {
   const { host, callOf, send } = await open(t);
   const raw = new Client(host.apiAddress, credentials.createInsecure());
-  const stream = raw.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize);
+  const stream = raw.makeBidiStreamRequest(
+    CALLS_STREAM_METHOD.path,
+    CALLS_STREAM_METHOD.requestSerialize,
+    CALLS_STREAM_METHOD.responseDeserialize,
+  );
   stream.on("error", () => {});
   t.after(() => {
     stream.cancel();
@@ -171,15 +180,15 @@ test("a block reaches no operation and no page's type, and a malformed one start
   });
   assert.equal((await once(stream, "data"))[0].takesBlocks, true);
   let id = 0;
-  const errorOf = async (call: ObjectCall, change: BlockSent = {}) => {
+  const errorOf = async (call: ObjectCall, change: OutgoingCallBlock = {}) => {
     const packer = new CallPacker();
     packer.add(call);
     const objectBlock = { shardId: 1, client: "c", caller: "ann", count: 1, calls: packer.finish(), ...change };
     stream.write({ calls: [{ id: ++id, objectBlock }] });
-    const [{ answers }] = (await once(stream, "data")) as [CallsReplySent];
+    const [{ answers }] = (await once(stream, "data")) as [OutgoingCallsReply];
     return [answers?.[0]?.error?.code, answers?.[0]?.position];
   };
-  assert.deepEqual(await errorOf(operationCall(1, "status", undefined)), ["DL_ERR_INVALID_ARGUMENT", 1]);
+  assert.deepEqual(await errorOf(encodeShardOperationCall(1, "status", undefined)), ["DL_ERR_INVALID_ARGUMENT", 1]);
   assert.deepEqual(await errorOf({ ...callOf("a", "add", "x"), type: "@list" }), ["DL_ERR_INVALID_ARGUMENT", 1]);
   assert.deepEqual(await errorOf(callOf("a", "add", "x"), { count: 2 }), ["DL_ERR_MALFORMED", 0]);
   assert.deepEqual(await errorOf(callOf("a", "add", "x"), { count: 2 ** 31 }), ["DL_ERR_MALFORMED", 0]);
@@ -187,10 +196,10 @@ test("a block reaches no operation and no page's type, and a malformed one start
 });
 
 test("the queries of a block stop while their answers are unread, and all memory comes back", async () => {
-  const memory = new CallMemory(undefined, 4 * LIMITS.connectionCallBytesMin);
+  const memory = new CallMemoryBudget(undefined, 4 * LIMITS.connectionCallBytesMin);
   const connection = {};
-  const queued: { answer: AnswerSent; end: () => void }[] = [];
-  const stream: BlockStream = {
+  const queued: { answer: OutgoingAnswer; end: () => void }[] = [];
+  const stream: CallBlockStream = {
     queue: (answer, bytes) => void queued.push({ answer, end: () => bytes.end() }),
     onPacked() {},
     onAnswered() {},

@@ -11,12 +11,12 @@ import type { BatchCallRef, CallBatch, ObjectAnswer, ObjectCall } from "../../sh
 import type { ValueWriter } from "../../shared/objects/value.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
-import type { AnswerSent } from "../../shared/wire/calls.js";
+import type { OutgoingAnswer } from "../../shared/wire/calls.js";
 
 /** The call stream on which a block (a batch of object calls) has arrived. */
-export interface BlockStream {
+export interface CallBlockStream {
   /** Queues an answer that completes `calls` calls. */
-  queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void;
+  queue(answer: OutgoingAnswer, memory: CallMemoryAccount, calls: number): void;
   /**
    * Called when the block has begun to pack answers into a shared buffer. The stream must call the block's `flush`
    * before it queues or sends any other answer.
@@ -24,12 +24,12 @@ export interface BlockStream {
   onPacked(block: CallBlockAnswers): void;
   /** Records the latency of answered calls. */
   onAnswered(shardId: ShardId, sinceMs: TimeMs, calls: number): void;
-  errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
+  errorOf(error: unknown): NonNullable<OutgoingAnswer["error"]>;
 }
 
 /** A received block of calls: its stream, its id in that stream, and the time at which the block was started. */
 export interface ReceivedCallBlock {
-  readonly stream: BlockStream;
+  readonly stream: CallBlockStream;
   readonly id: number;
   readonly sinceMs: TimeMs;
   /** Counts the bytes of the block against the memory limit. */
@@ -37,7 +37,7 @@ export interface ReceivedCallBlock {
 }
 
 /** The decoded calls of a block, with their shard and timeout. */
-export interface BlockContent {
+export interface CallBlockContent {
   readonly shardId: ShardId;
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
@@ -50,12 +50,12 @@ export class CallBlockAnswers implements CallBatch {
   readonly calls: readonly ObjectCall[];
   readonly timeoutMs: number | undefined;
   readonly #block: ReceivedCallBlock;
-  readonly #leader: BlockContent["leader"];
+  readonly #leader: CallBlockContent["leader"];
   #open: number;
   /** The answers that wait for `flush`. */
   #packed: { readonly writer: ValueWriter; readonly memory: CallMemoryAccount; count: number } | undefined;
 
-  constructor(block: ReceivedCallBlock, { shardId, calls, timeoutMs, leader }: BlockContent) {
+  constructor(block: ReceivedCallBlock, { shardId, calls, timeoutMs, leader }: CallBlockContent) {
     this.shardId = shardId;
     this.calls = calls;
     this.timeoutMs = timeoutMs;

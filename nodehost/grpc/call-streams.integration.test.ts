@@ -10,13 +10,13 @@ import { QUEUED_CALLS_MAX } from "../../shared/client/hosts/call-queue.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
-import { CallMemory } from "../../shared/wire/call-memory.js";
-import { type AnswerSent, CALLS, type CallsReplySent } from "../../shared/wire/index.js";
+import { CallMemoryBudget } from "../../shared/wire/call-memory.js";
+import { CALLS_STREAM_METHOD, type OutgoingAnswer, type OutgoingCallsReply } from "../../shared/wire/index.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { CallStreams, type CallStreamsOptions } from "./call-streams.js";
 import { CALL_START_BUDGET_MS, CALLS_PER_START_BATCH } from "./call-turns.js";
-import { CallWindow } from "./call-window.js";
+import { OpenCallsLimit } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
 /** For calls that must not end by their timeout. */
@@ -25,7 +25,7 @@ type Calls = CallStreamsOptions["calls"];
 const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId: 0, leaderTerm: 0 };
 
 /** The clock of the streams is frozen by default, so windows and turns do not depend on the machine. */
-async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemory) {
+async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memory?: CallMemoryBudget) {
   const env = createSteadyEnv();
   const limits = new GrpcServerLimiter(env, memory);
   const server = new Server(limits.serverOptions());
@@ -40,7 +40,7 @@ async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0, memor
     limits,
   });
   server.addService(
-    { calls: CALLS },
+    { calls: CALLS_STREAM_METHOD },
     { calls: (duplex: Parameters<CallStreams["serve"]>[0]) => streams.serve(duplex) },
   );
   const address = await bindServer(server, "127.0.0.1:0", undefined);
@@ -160,16 +160,16 @@ test("a client that does not read replies is refused before its reads fill the m
   });
   const raw = new Client(address, credentials.createInsecure());
   t.after(() => raw.close());
-  const { path, requestSerialize, responseDeserialize } = CALLS;
+  const { path, requestSerialize, responseDeserialize } = CALLS_STREAM_METHOD;
   const stream = raw.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, new Metadata());
   stream.on("error", () => {});
-  await new Promise<CallsReplySent>((resolve) => stream.once("data", resolve));
+  await new Promise<OutgoingCallsReply>((resolve) => stream.once("data", resolve));
   stream.pause();
   const calls = Array.from({ length: 1_000 }, (_, i) => ({ id: 1 + i, read: { shardId: 1 } }));
   stream.write({ calls });
   await client.propose(1, "x", LONG_TIMEOUT);
-  const ended = new Map<number, AnswerSent>();
-  stream.on("data", ({ answers }: CallsReplySent) => {
+  const ended = new Map<number, OutgoingAnswer>();
+  stream.on("data", ({ answers }: OutgoingCallsReply) => {
     for (const answer of answers ?? []) if (answer.more !== true) ended.set(answer.id ?? 0, answer);
   });
   await eventually("lookups end", async () => {
@@ -187,15 +187,21 @@ test("a client that does not read replies is refused before its reads fill the m
 });
 
 test("replies count as memory until they have left the process, and no longer", async (t) => {
-  const memory = new CallMemory();
+  const memory = new CallMemoryBudget();
   const begin = t.mock.method(memory, "begin");
   const data = Buffer.alloc(300_000);
   const propose = async () => ({ ...WRITTEN, data });
   const { address } = await serve(t, { propose }, undefined, memory);
   const session = connect(`http://${address}`).on("error", () => {});
   t.after(() => session.destroy());
-  const stream = session.request({ ":method": "POST", ":path": CALLS.path, "content-type": "application/grpc" });
-  const message = CALLS.requestSerialize({ calls: [1, 2, 3].map((id) => ({ id, propose: { shardId: 1 } })) });
+  const stream = session.request({
+    ":method": "POST",
+    ":path": CALLS_STREAM_METHOD.path,
+    "content-type": "application/grpc",
+  });
+  const message = CALLS_STREAM_METHOD.requestSerialize({
+    calls: [1, 2, 3].map((id) => ({ id, propose: { shardId: 1 } })),
+  });
   stream.on("error", () => {}).write(Buffer.concat([Buffer.of(0, 0, 0, 0, message.length), message]));
   await eventually("the first reply begins", () => stream.readableLength > 1_000);
   const unread = () => memory.answersOf(begin.mock.calls[0]?.arguments[0] ?? {});
@@ -296,10 +302,14 @@ test("the event loop gets a turn between the calls of a burst, and all of them a
   );
   const raw = new Client(address, credentials.createInsecure());
   t.after(() => raw.close());
-  const stream = raw.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize);
+  const stream = raw.makeBidiStreamRequest(
+    CALLS_STREAM_METHOD.path,
+    CALLS_STREAM_METHOD.requestSerialize,
+    CALLS_STREAM_METHOD.responseDeserialize,
+  );
   stream.on("error", () => {});
   const answered: unknown[] = [];
-  stream.on("data", ({ answers }: CallsReplySent) => answered.push(...(answers ?? []).map(({ id }) => id)));
+  stream.on("data", ({ answers }: OutgoingCallsReply) => answered.push(...(answers ?? []).map(({ id }) => id)));
   const commands = new Array<Uint8Array>(CALLS_PER_START_BATCH).fill(new Uint8Array(0));
   const ids = Array.from({ length: 14 }, (_, i) => 1 + i);
   for (const part of [ids.slice(0, 7), ids.slice(7)])
@@ -366,7 +376,7 @@ test("calls that stay open while the window shrinks do not make the host refuse 
   });
   const waiting = Array.from({ length: 512 }, () => client.propose(1, "x", LONG_TIMEOUT));
   await client.propose(2, "x", LONG_TIMEOUT);
-  t.mock.method(CallWindow.prototype, "share", () => 16);
+  t.mock.method(OpenCallsLimit.prototype, "share", () => 16);
   for (let i = 0; i < 2; i++) await client.propose(2, "x", LONG_TIMEOUT);
   stuck.open();
   await Promise.all(waiting);

@@ -13,22 +13,22 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { OverloadMeter } from "../../shared/scheduling/overload-meter.js";
 import { isSafeUint, type ShardId, type TimeMs } from "../../shared/types/ids.js";
-import { CallMemory, type CallMemoryAccount } from "../../shared/wire/call-memory.js";
+import { type CallMemoryAccount, CallMemoryBudget } from "../../shared/wire/call-memory.js";
 import {
-  type AnswerSent,
-  type BlockSent,
-  type CallGot,
-  type CallsReplySent,
-  type CallsRequestSent,
   callPayloadBytes,
   callWindowSlots,
+  type IncomingCall,
+  type OutgoingAnswer,
+  type OutgoingCallBlock,
+  type OutgoingCallsReply,
+  type OutgoingCallsRequest,
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
-import type { BlockStream, CallBlockAnswers } from "./block-answers.js";
+import type { CallBlockAnswers, CallBlockStream } from "./block-answers.js";
 import { CALLS_PER_START_BATCH, CallStartScheduler } from "./call-turns.js";
-import { CallWindow, WINDOW_CALLS_MIN } from "./call-window.js";
+import { OPEN_CALLS_LIMIT_MIN, OpenCallsLimit } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
-import type { RoutedCalls } from "./routed-calls.js";
+import type { RoutedShardCalls } from "./routed-calls.js";
 import { ShardWaitTracker } from "./shard-waits.js";
 
 /** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
@@ -48,12 +48,12 @@ const IDLE_MS = 2_000;
 const LEAVE_MS = 400;
 
 /** The host's end of a call stream. */
-export type CallsDuplex = Pick<ServerDuplexStream<CallsRequestSent, CallsReplySent>, "metadata" | "write"> &
+export type CallsDuplex = Pick<ServerDuplexStream<OutgoingCallsRequest, OutgoingCallsReply>, "metadata" | "write"> &
   Pick<NodeJS.ReadWriteStream, "on" | "pause" | "resume" | "end">;
 
 /** The dependencies of `CallStreams`: the services that execute calls, and the host's limits. */
 export interface CallStreamsOptions {
-  readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
+  readonly calls: Pick<RoutedShardCalls, "propose" | "proposeBatch" | "read">;
   readonly objects?: Pick<ObjectService, "call" | "callAll" | "list" | "forward">;
   readonly env: Env;
   /** Memory limits of the gRPC server. */
@@ -71,7 +71,7 @@ export interface CallStreamsOptions {
 /** Serves all call streams of a host. A call stream is a gRPC stream on which one client sends many calls. */
 export class CallStreams {
   readonly #options: CallStreamsOptions;
-  readonly #window: CallWindow;
+  readonly #window: OpenCallsLimit;
   readonly #turns: CallStartScheduler;
   readonly #waits: ShardWaitTracker;
   readonly #streams = new Set<CallStream>();
@@ -79,7 +79,7 @@ export class CallStreams {
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
-    this.#window = new CallWindow(options.meter);
+    this.#window = new OpenCallsLimit(options.meter);
     this.#waits = new ShardWaitTracker(options.slices);
     this.#turns = new CallStartScheduler(options.env.now, (call) => options.env.timers.soon(call));
   }
@@ -134,7 +134,7 @@ export class CallStreams {
 
 /** An answer that is queued until the connection accepts it. */
 interface Waiting {
-  readonly answer: AnswerSent;
+  readonly answer: OutgoingAnswer;
   readonly memory: CallMemoryAccount;
   readonly size: number;
   /** The number of open calls that this answer completes. */
@@ -145,18 +145,18 @@ interface Waiting {
 
 /** The limits that all streams of a host share. */
 interface Shared {
-  readonly window: CallWindow;
+  readonly window: OpenCallsLimit;
   readonly turns: CallStartScheduler;
   readonly waits: ShardWaitTracker;
   /** Returns the number of open calls that each stream may currently have. */
   readonly share: () => number;
 }
 
-class CallStream implements BlockStream {
+class CallStream implements CallBlockStream {
   readonly #turns: CallStartScheduler;
   readonly #waits: ShardWaitTracker;
   readonly #duplex: CallsDuplex;
-  readonly #window: CallWindow;
+  readonly #window: OpenCallsLimit;
   readonly #options: CallStreamsOptions;
   readonly #share: () => number;
   readonly #memory: CallMemoryAccount;
@@ -193,11 +193,11 @@ class CallStream implements BlockStream {
     this.#window = window;
     this.#options = options;
     this.#share = share;
-    this.#memory = options.limits?.of(duplex.metadata) ?? new CallMemory().begin(duplex);
+    this.#memory = options.limits?.of(duplex.metadata) ?? new CallMemoryBudget().begin(duplex);
   }
 
   begin(): void {
-    this.#duplex.on("data", (message: CallsRequestSent) => this.#take(message));
+    this.#duplex.on("data", (message: OutgoingCallsRequest) => this.#take(message));
     this.#duplex.on("drain", () => {
       this.#isFull = false;
       this.#schedule();
@@ -233,7 +233,7 @@ class CallStream implements BlockStream {
    * Starts the calls of a message. While some of these calls wait for a later event loop iteration, the stream is
    * paused, so that few further messages are decoded.
    */
-  #take(message: CallsRequestSent): void {
+  #take(message: OutgoingCallsRequest): void {
     const calls = message.calls ?? [];
     for (const { shardId, calls: shed } of message.shed ?? []) {
       if (shardId && shed && isSafeUint(shardId) && isSafeUint(shed))
@@ -264,13 +264,13 @@ class CallStream implements BlockStream {
   }
 
   /** Executes one call and queues its answer. Never rejects. */
-  async #run(call: CallGot, sinceMs: TimeMs): Promise<void> {
+  async #run(call: IncomingCall, sinceMs: TimeMs): Promise<void> {
     const memory = this.#memory.sibling();
     const { calls, objects } = this.#options;
     const { metadata } = this.#duplex;
     const limit = { bytes: memory, metadata };
     const id = call.id ?? 0;
-    let answer: AnswerSent;
+    let answer: OutgoingAnswer;
     try {
       this.#admit(1, callPayloadBytes(call), memory);
       if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
@@ -289,7 +289,7 @@ class CallStream implements BlockStream {
   }
 
   /** Starts the calls of a block (a batch of object calls), or refuses all of them. */
-  #runBlock(call: CallGot, request: BlockSent, sinceMs: TimeMs): void {
+  #runBlock(call: IncomingCall, request: OutgoingCallBlock, sinceMs: TimeMs): void {
     const { objects } = this.#options;
     const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };
     const count = callWindowSlots(call);
@@ -342,7 +342,7 @@ class CallStream implements BlockStream {
     block?.flush();
   }
 
-  queue(answer: AnswerSent, memory: CallMemoryAccount, calls: number): void {
+  queue(answer: OutgoingAnswer, memory: CallMemoryAccount, calls: number): void {
     this.#queuePacked();
     if (this.#isEnded) {
       memory.end();
@@ -369,7 +369,7 @@ class CallStream implements BlockStream {
 
   #flush(): void {
     while (!this.#isFull && !this.#isEnded && this.#answers.length + this.#large.length > 0) {
-      const message: AnswerSent[] = [];
+      const message: OutgoingAnswer[] = [];
       let bytes = 0;
       for (const { answer, memory, size, calls } of this.#answers) {
         if (bytes > MESSAGE_BYTES) break;
@@ -386,7 +386,7 @@ class CallStream implements BlockStream {
   }
 
   /** Adds the next part of one large answer to the message. Large answers are served round-robin. */
-  #addPart(message: AnswerSent[]): void {
+  #addPart(message: OutgoingAnswer[]): void {
     const waiting = this.#large.shift();
     if (waiting === undefined) return;
     const { answer, memory, sent } = waiting;
@@ -402,12 +402,12 @@ class CallStream implements BlockStream {
     memory.end();
   }
 
-  #send(answers: AnswerSent[], takesBlocks = false, waits: CallsReplySent["waits"] = null): void {
+  #send(answers: OutgoingAnswer[], takesBlocks = false, waits: OutgoingCallsReply["waits"] = null): void {
     const windowCalls = this.#share();
     // If the window (limit on open calls) is below the usual minimum, the client is told the small window. The enforced
     // limit, however, is the stream's share of the usual minimum, because the window can shrink abruptly while a burst
     // of calls is already in flight.
-    const enforced = Math.ceil(windowCalls * Math.max(1, WINDOW_CALLS_MIN / this.#window.calls));
+    const enforced = Math.ceil(windowCalls * Math.max(1, OPEN_CALLS_LIMIT_MIN / this.#window.calls));
     this.#granted = 2 * this.#open > enforced ? Math.max(this.#granted, enforced) : enforced;
     const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks, waits };
     const message = this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply;
@@ -442,11 +442,11 @@ function notImplemented(): OpError {
  * Returns the shard of a call. Returns 0 for a forwarded object call, whose latency says nothing about the local
  * replica.
  */
-function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: CallGot): ShardId {
+function shardIdOf({ propose, read, proposeBatch, objectCall, objectList }: IncomingCall): ShardId {
   return (propose ?? read ?? proposeBatch ?? objectCall ?? objectList)?.shardId ?? 0;
 }
 
-function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: AnswerSent): number {
+function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: OutgoingAnswer): number {
   if (objectBlock) return objectBlock.answers?.length ?? 0;
   if (proposeBatch) return (proposeBatch.results ?? []).reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
   if (objectList) return (objectList.keys ?? []).reduce((sum, key) => sum + key.length, 0);

@@ -15,7 +15,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 /** How long a call may wait in queues, in milliseconds, in addition to the shortest measured latency. */
 const WAIT_MS = 100;
 /** The usual minimum of the window, the host's limit on open calls. Only expensive calls lower it. */
-export const WINDOW_CALLS_MIN = 1_024;
+export const OPEN_CALLS_LIMIT_MIN = 1_024;
 /**
  * If calls are expensive, the minimum window (limit on open calls) is lowered to the number of calls whose application
  * code runs for this many milliseconds in total. One shard gets half of the window, which is 200 ms of work. That keeps
@@ -40,8 +40,8 @@ const SAMPLE_MS = 125;
 const STREAM_MIN = 16;
 
 /** Computes how many calls may be open on all call streams of a host together. */
-export class CallWindow {
-  #calls = WINDOW_CALLS_MIN;
+export class OpenCallsLimit {
+  #calls = OPEN_CALLS_LIMIT_MIN;
   #answered = 0;
   #latencySumMs = 0;
   #sinceMs: TimeMs | undefined;
@@ -54,7 +54,7 @@ export class CallWindow {
    * For each of the last measurements, how many calls fit into `WORK_MS` of application code. For example, if a call
    * runs for 2 ms on average, 200 calls fit into 400 ms.
    */
-  #affordable: readonly number[] = [WINDOW_CALLS_MIN];
+  #affordable: readonly number[] = [OPEN_CALLS_LIMIT_MIN];
 
   constructor(meter: { readonly applicationMs: number } = { applicationMs: 0 }) {
     this.#meter = meter;
@@ -101,10 +101,10 @@ export class CallWindow {
    */
   #minimum(passedMs: number): number {
     const workMs = this.#meter.applicationMs - this.#applicationMs;
-    const affordable = workMs < BUSY_SHARE * passedMs ? WINDOW_CALLS_MIN : (WORK_MS * this.#answered) / workMs;
+    const affordable = workMs < BUSY_SHARE * passedMs ? OPEN_CALLS_LIMIT_MIN : (WORK_MS * this.#answered) / workMs;
     const reachable = this.#calls * 2 ** (passedMs / SAMPLE_MS);
     this.#affordable = [...this.#affordable, affordable].slice(-EXPENSIVE_MEASUREMENTS);
     const kept = Math.min(this.#calls, Math.max(...this.#affordable));
-    return Math.min(WINDOW_CALLS_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));
+    return Math.min(OPEN_CALLS_LIMIT_MIN, Math.max(EXPENSIVE_CALLS_MIN, kept, Math.min(affordable, reachable)));
   }
 }

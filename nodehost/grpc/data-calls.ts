@@ -14,12 +14,12 @@ import type { SessionState } from "../../shared/types/session.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
-import { timeoutOf } from "../api/options.js";
+import { resolveCallTimeoutMs } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { Session } from "../api/session.js";
-import { errorOf, type RequestResult } from "../engine/index.js";
+import { type RequestResult, requestErrorOf } from "../engine/index.js";
 import type { Result } from "../rsm/index.js";
-import { holdsObjects, type ObjectService, refuseObjectShard } from "./object-calls.js";
+import { holdsObjects, type ObjectService, throwIfObjectShard } from "./object-calls.js";
 
 const NOTHING = new Uint8Array(0);
 /** The value of CONSISTENCY_STALE in the proto definition. */
@@ -37,11 +37,11 @@ export interface GrpcCallContext {
 }
 
 /** A message as its sender may write it: every field may be absent or null. */
-export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
+export type NullableFields<T> = { readonly [K in keyof T]?: T[K] | null };
 /** A client's session, as a gRPC request carries it. */
-export type SessionOnWire = Sent<SessionState>;
+export type SessionOnWire = NullableFields<SessionState>;
 /** The request that proposes one command. */
-export type ProposeOnWire = Sent<{
+export type ProposeOnWire = NullableFields<{
   shardId: number;
   command: Uint8Array;
   session: SessionOnWire;
@@ -49,9 +49,13 @@ export type ProposeOnWire = Sent<{
   atCommit: boolean;
 }>;
 /** The request that proposes several commands to one shard. */
-export type BatchOnWire = Sent<{ shardId: number; commands: readonly Uint8Array[]; timeoutMs: number }>;
+export type BatchProposalOnWire = NullableFields<{
+  shardId: number;
+  commands: readonly Uint8Array[];
+  timeoutMs: number;
+}>;
 /** The request that runs a query on a shard. */
-export type ReadOnWire = Sent<{
+export type ReadOnWire = NullableFields<{
   shardId: number;
   query: Uint8Array;
   consistency: number;
@@ -60,11 +64,11 @@ export type ReadOnWire = Sent<{
 }>;
 
 /** The request that starts a watch of a query. */
-export type WatchOnWire = Sent<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
+export type WatchOnWire = NullableFields<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
 /** The request that opens a session. */
-export type OpenSessionOnWire = Sent<{ shardId: number; timeoutMs: number }>;
+export type OpenSessionOnWire = NullableFields<{ shardId: number; timeoutMs: number }>;
 /** The request that closes a session. */
-export type CloseSessionOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
+export type CloseSessionOnWire = NullableFields<{ session: SessionOnWire; timeoutMs: number }>;
 
 /** The reply to a proposal: the command's result and log index, and the shard's leader. */
 export interface ProposeReply {
@@ -76,7 +80,7 @@ export interface ProposeReply {
 }
 
 /** The reply to a batch of proposals, with one result per command. */
-export interface BatchReply {
+export interface BatchProposalReply {
   readonly results: { value: number; data: Uint8Array; index: number }[];
 }
 
@@ -95,7 +99,7 @@ export interface WatchReply {
 }
 
 /** Serves the proposals, reads, watches and sessions of gRPC clients with this host's replicas. */
-export class DataCalls {
+export class LocalShardCalls {
   readonly #host: HostCalls;
   readonly #registry: RegistryFeed;
   readonly #env: Env;
@@ -113,7 +117,7 @@ export class DataCalls {
   async propose(request: ProposeOnWire, limit: GrpcCallContext): Promise<ProposeReply> {
     const { timeoutMs, command, atCommit } = request;
     const shardId = request.shardId ?? 0;
-    refuseObjectShard(this.#host, shardId);
+    throwIfObjectShard(this.#host, shardId);
     const session = sessionFromWire(request.session) ?? this.#host.getNoOPSession(shardId);
     if (session.shardId !== shardId) {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
@@ -135,10 +139,13 @@ export class DataCalls {
     return { value, data, index, leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
   }
 
-  async proposeBatch(request: BatchOnWire, limit: Pick<GrpcCallContext, "signal">): Promise<BatchReply> {
+  async proposeBatch(
+    request: BatchProposalOnWire,
+    limit: Pick<GrpcCallContext, "signal">,
+  ): Promise<BatchProposalReply> {
     const { commands, timeoutMs } = request;
     const session = this.#host.getNoOPSession(request.shardId ?? 0);
-    refuseObjectShard(this.#host, session.shardId);
+    throwIfObjectShard(this.#host, session.shardId);
     const state = this.#host.proposeBatch(session, commands ?? [], callOptions(timeoutMs, limit));
     const { results, index } = throwUnlessCompleted(await state.completed);
     // Only the index of the last entry is known.
@@ -154,7 +161,7 @@ export class DataCalls {
     if (cold !== undefined) await cold;
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
     if (state !== undefined) throwUnlessCompleted(await state.completed);
-    const deadlineMs = state?.deadlineMs ?? this.#env.now() + timeoutOf(options);
+    const deadlineMs = state?.deadlineMs ?? this.#env.now() + resolveCallTimeoutMs(options);
     try {
       const { data, found } = foundToWire(await this.#lookUp(shardId, query, deadlineMs, limit));
       return { data, found, applied: this.#host.appliedIndex(shardId) };
@@ -240,7 +247,7 @@ export function callOptions(
  * Returns the result of a request that has completed, and throws the matching error if the request has not completed.
  */
 export function throwUnlessCompleted(outcome: RequestResult): RequestResult {
-  if (outcome.code !== "completed") throw errorOf(outcome);
+  if (outcome.code !== "completed") throw requestErrorOf(outcome);
   return outcome;
 }
 

@@ -16,14 +16,14 @@ import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS, insist } from "../../test/kit/wait.js";
-import { decodeKvAnswer, encodeKvQuery, kvApp, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText, kvApp } from "../apps/index.js";
 import { type IMasterClient, NodeHost, type NodeHostOptions } from "../index.js";
 import { SimBroker } from "../testkit/bus/sim-bus.js";
 import { Forwarder } from "./forwarder.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const OFFERS = { apiAddress: "127.0.0.1:0", apps: [kvApp()] };
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("a") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 const ca = new TestCa();
 after(() => ca.remove());
 

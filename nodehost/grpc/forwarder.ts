@@ -18,14 +18,14 @@
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ApiNetwork, copyCaller } from "../../shared/access/index.js";
 import {
-  Connection,
+  ANSWER_GRACE_MS,
   canRetryOnAnotherHost,
   createCallLimit,
   DEFAULT_TIMEOUT_MS,
-  GRACE_MS,
-  HostLink,
+  HostCallSender,
   HostRanking,
   isErrorFromReplica,
+  MonitoredHostConnection,
   SilenceError,
 } from "../../shared/client/port.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -33,7 +33,7 @@ import { REAL_CLIENT_ENV } from "../../shared/env/plain-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import { type AnswerSent, DEPLOYMENT_KEY, type ForwardSent } from "../../shared/wire/index.js";
+import { DEPLOYMENT_METADATA_KEY, type OutgoingAnswer, type OutgoingForwardRequest } from "../../shared/wire/index.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
@@ -74,14 +74,14 @@ export interface RefusedCall {
 /** Forwards the calls that this host cannot serve to other hosts that have a replica of the shard. */
 export class Forwarder {
   readonly #options: ForwarderOptions;
-  readonly #links = new Map<string, HostLink>();
+  readonly #links = new Map<string, HostCallSender>();
   readonly #ranking: HostRanking;
   /**
    * Links to other hosts, used for those forwarded calls that carry the original caller's name. The links are keyed by
    * the metadata of the caller's stream or watch, then by the target address. The streams of these links close when
    * idle.
    */
-  readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
+  readonly #callerLinks = new WeakMap<Metadata, Map<string, HostCallSender>>();
   readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
   #access: Access | undefined;
 
@@ -99,7 +99,7 @@ export class Forwarder {
    * `call` gets the remaining time as `timeoutMs`. Rethrows this host's refusal if other hosts would refuse the call
    * too, or if no other host is known.
    */
-  async forward<T>(refused: RefusedCall, call: (link: HostLink, timeoutMs: number) => Promise<T>): Promise<T> {
+  async forward<T>(refused: RefusedCall, call: (link: HostCallSender, timeoutMs: number) => Promise<T>): Promise<T> {
     const { shardId, refusal, metadata, signal } = refused;
     if (metadata.get(FORWARDED_METADATA_KEY).length > 0 || !isLocalRefusal(refusal)) throw refusal;
     const { now, hostId, registry } = this.#options;
@@ -136,9 +136,9 @@ export class Forwarder {
    * this host, which happens if the caller knows this host under another address.
    */
   async forwardTo(
-    { address, objectCall, objectList }: ForwardSent,
+    { address, objectCall, objectList }: OutgoingForwardRequest,
     metadata: Metadata,
-  ): Promise<AnswerSent | undefined> {
+  ): Promise<OutgoingAnswer | undefined> {
     const { now, hostId, registry } = this.#options;
     const request = objectCall ?? objectList;
     if (!request)
@@ -150,7 +150,7 @@ export class Forwarder {
     const shardId = request.shardId ?? 0;
     const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
     // The margin lets this host report that the target is silent before the caller times out.
-    const endMs = now() + givenMs - Math.min(GRACE_MS, givenMs / 2);
+    const endMs = now() + givenMs - Math.min(ANSWER_GRACE_MS, givenMs / 2);
     // This host presents its certificate only to addresses from the registry, never to one that the caller chooses.
     const target = (await registry.hostsOf(shardId)).find(({ apiAddress }) => apiAddress === address);
     if (target === undefined)
@@ -178,15 +178,15 @@ export class Forwarder {
   }
 
   /** Returns a link whose calls carry the name and role of the caller that sent `metadata`. */
-  forCaller(address: string, metadata: Metadata): HostLink {
-    const links = this.#callerLinks.get(metadata) ?? new Map<string, HostLink>();
+  forCaller(address: string, metadata: Metadata): HostCallSender {
+    const links = this.#callerLinks.get(metadata) ?? new Map<string, HostCallSender>();
     this.#callerLinks.set(metadata, links);
     let link = links.get(address);
     if (link === undefined) {
       const passed = this.#forwardingMetadata();
       passed.set(FOR_CALLER_METADATA_KEY, "1");
       copyCaller(metadata, passed);
-      link = new HostLink(this.#link(address).connection, passed);
+      link = new HostCallSender(this.#link(address).connection, passed);
       links.set(address, link);
     }
     return link;
@@ -197,11 +197,14 @@ export class Forwarder {
     this.#links.clear();
   }
 
-  #link(address: string): HostLink {
+  #link(address: string): HostCallSender {
     let link = this.#links.get(address);
     if (link === undefined) {
       this.#access ??= new Access({ tls: this.#options.tls }, undefined, this.#options.network);
-      link = new HostLink(new Connection(address, this.#access, () => {}), this.#forwardingMetadata());
+      link = new HostCallSender(
+        new MonitoredHostConnection(address, this.#access, () => {}),
+        this.#forwardingMetadata(),
+      );
       this.#links.set(address, link);
     }
     return link;
@@ -211,7 +214,7 @@ export class Forwarder {
     const metadata = new Metadata();
     metadata.set(FORWARDED_METADATA_KEY, this.#options.hostId);
     const deploymentId = this.#options.deploymentId?.() ?? 0;
-    if (deploymentId !== 0) metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+    if (deploymentId !== 0) metadata.set(DEPLOYMENT_METADATA_KEY, String(deploymentId));
     return metadata;
   }
 }

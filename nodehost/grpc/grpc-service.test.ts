@@ -11,7 +11,7 @@ import { after, before, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import * as loader from "@grpc/proto-loader";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../apps/index.js";
+import { encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../apps/index.js";
 import { SnapshotReader } from "../backups.js";
 import { type App, NodeHost } from "../index.js";
 import { bindServer } from "./grpc-service.js";
@@ -111,8 +111,9 @@ function detailOf(bytes: Buffer): Omit<Failure, "status"> {
   return { code: fields[1] ?? "", outcome: fields[2] ?? "", retryable, detail: fields[4] ?? "", hint: fields[5] ?? "" };
 }
 
-const put = (key: string, value: string) => encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
-const get = (key: string) => encodeKvQuery({ op: "get", key: kvBytes(key) });
+const put = (key: string, value: string) =>
+  encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) });
+const get = (key: string) => encodeKvQuery({ op: "get", key: encodeKvText(key) });
 
 before(async () => {
   directory = await mkdtemp(path.join(tmpdir(), "drumline-"));

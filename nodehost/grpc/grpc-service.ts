@@ -12,19 +12,19 @@ import {
 import { demandRole, GrpcServerLimiter, type Guard } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { isSocketAddress } from "../../shared/input/host-port.js";
+import { isUnixSocketAddress } from "../../shared/input/host-port.js";
 import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
 import {
-  CALLS,
-  DEPLOYMENT_KEY,
+  CALLS_STREAM_METHOD,
+  createGrpcHandlers,
+  DEPLOYMENT_METADATA_KEY,
+  errorToGrpcStatus,
   GRPC_OPTIONS,
-  type Handlers,
+  type GrpcHandlers,
   membershipToWire,
   NODE_HOST_SERVICE,
   nodeHostInfoToWire,
   registryChangeToWire,
-  serve,
-  statusOf,
 } from "../../shared/wire/index.js";
 import { membersFromWire } from "../../shared/wire/membership-codec.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -34,12 +34,12 @@ import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
 import { askHostHandlers } from "./ask-calls.js";
 import { CallStreams, type CallsDuplex } from "./call-streams.js";
-import { callOptions, DataCalls, throwUnlessCompleted } from "./data-calls.js";
+import { callOptions, LocalShardCalls, throwUnlessCompleted } from "./data-calls.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
 import { pinHandlers } from "./pin-calls.js";
-import { RoutedCalls } from "./routed-calls.js";
+import { RoutedShardCalls } from "./routed-calls.js";
 import { uploadHandlers } from "./upload-calls.js";
 
 /** The options of `startNodeHostService`, which starts a host's gRPC API. */
@@ -77,7 +77,7 @@ interface Listener {
 /** Starts the API. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
 export async function startNodeHostService(options: GrpcServiceOptions): Promise<GrpcService> {
   const { guard, host, registry, env } = options;
-  const service = { ...NODE_HOST_SERVICE, calls: CALLS };
+  const service = { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD };
   const limits = new GrpcServerLimiter(env);
   const deploymentId = deploymentOf(host);
   const network = host.options.factories?.api?.();
@@ -96,10 +96,10 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
     network,
   });
   const objects = new ObjectService({ host, registry, forwarder, isGuarded: guard !== undefined });
-  const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
+  const calls = new RoutedShardCalls(new LocalShardCalls(host, registry, env, objects), forwarder);
   const slices = host.slicer.calls;
   const streams = new CallStreams({ calls, objects, env, limits, meter: slices.meter, slices });
-  const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
+  const unary = createGrpcHandlers(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
   const serveLocal = (stream: CallsDuplex): void => {
     limits.addLocal(stream.metadata);
     streams.serve(stream);
@@ -127,7 +127,7 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
 
 /** Binds a gRPC server, with TLS if there is a guard. Resolves to `host:port` with the port that is actually bound. */
 export function bindServer(server: Server, address: string, guard?: Guard): Promise<string> {
-  const isSocket = isSocketAddress(address);
+  const isSocket = isUnixSocketAddress(address);
   if (!isSocket) checkAddress("apiAddress", address);
   return new Promise((resolve, reject) => {
     server.bindAsync(address, guard?.credentials() ?? ServerCredentials.createInsecure(), (error, port) => {
@@ -168,10 +168,10 @@ export function closeServer(server: Server): Promise<void> {
 /** Default size for log queries that do not set `maxBytes`. */
 const LOG_QUERY_BYTES = 1024 * 1024;
 
-type Service = Handlers<typeof NODE_HOST_SERVICE>;
+type Service = GrpcHandlers<typeof NODE_HOST_SERVICE>;
 
 function handlers(
-  options: GrpcServiceOptions & { readonly calls: RoutedCalls; readonly deploymentId: () => number },
+  options: GrpcServiceOptions & { readonly calls: RoutedShardCalls; readonly deploymentId: () => number },
 ): Service {
   const { host, apps, info, registry, deploymentId } = options;
   return {
@@ -272,7 +272,7 @@ type DataCallNames =
   | "markState"
   | "getStateHash";
 
-function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCallNames> {
+function dataHandlers(host: HostCalls, calls: RoutedShardCalls): Pick<Service, DataCallNames> {
   return {
     propose: (request, limit) => calls.propose(request, limit),
     proposeBatch: (request, limit) => calls.proposeBatch(request, limit),
@@ -378,12 +378,12 @@ function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => 
 function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
   return (_method, call) => {
     const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-      const [meant] = metadata.get(DEPLOYMENT_KEY);
+      const [meant] = metadata.get(DEPLOYMENT_METADATA_KEY);
       const own = meant === undefined ? 0 : deploymentId();
       if (own === 0 || String(own) === meant) pass(metadata);
       else {
         const what = `this host belongs to deployment ${own}, and the caller means ${String(meant).slice(0, 20)}`;
-        call.sendStatus(statusOf(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what)));
+        call.sendStatus(errorToGrpcStatus(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what)));
       }
     };
     return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata }) });

@@ -6,14 +6,14 @@
  */
 
 import type { Metadata } from "@grpc/grpc-js";
-import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
+import { CALLER_METADATA_KEY, demandRole } from "../../shared/access/index.js";
 import { OpError } from "../../shared/errors.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { unpackCalls } from "../../shared/objects/call-block.js";
-import { OPERATIONS, type OperationSpec, operationSpec } from "../../shared/objects/operations.js";
+import { SHARD_OPERATIONS, type ShardOperationSpec, shardOperationSpec } from "../../shared/objects/operations.js";
 import {
   HOLDS_OBJECTS,
-  isOperationCall,
+  isShardOperationCall,
   type ObjectCall,
   type ObjectCallOptions,
   type ObjectWatchOptions,
@@ -22,8 +22,8 @@ import {
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallMemoryAccount } from "../../shared/wire/call-memory.js";
-import type { BlockSent } from "../../shared/wire/calls.js";
-import type { AnswerSent, ForwardSent } from "../../shared/wire/index.js";
+import type { OutgoingCallBlock } from "../../shared/wire/calls.js";
+import type { OutgoingAnswer, OutgoingForwardRequest } from "../../shared/wire/index.js";
 import type { AttachedObjects, HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import { CallBlockAnswers, type ReceivedCallBlock } from "./block-answers.js";
@@ -93,7 +93,7 @@ export class ObjectService {
         }
       : undefined;
     const operation = operationOf(request);
-    if (operation === OPERATIONS.caller) {
+    if (operation === SHARD_OPERATIONS.caller) {
       const value = encodeValue(this.#callerOf(metadata, undefined), "caller");
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
@@ -128,7 +128,7 @@ export class ObjectService {
    * higher role if its type is empty (a built-in operation) or has `BROWSER_TYPE_PREFIX`. In a block, such a type gets
    * no special treatment, and is simply an unknown object type.
    */
-  callAll(request: BlockSent, block: ReceivedCallBlock, metadata: Metadata): void {
+  callAll(request: OutgoingCallBlock, block: ReceivedCallBlock, metadata: Metadata): void {
     const shardId = request.shardId ?? 0;
     const header = {
       shardId,
@@ -163,7 +163,7 @@ export class ObjectService {
   }
 
   /** Forwards a call to a host that the caller cannot reach directly. The target host checks the caller again. */
-  async forward(request: ForwardSent, limit: ObjectLimit): Promise<AnswerSent> {
+  async forward(request: OutgoingForwardRequest, limit: ObjectLimit): Promise<OutgoingAnswer> {
     const { objectCall, objectList } = request;
     if (objectCall) demandRoleFor(objectCall, limit.metadata);
     const answer = await this.#options.forwarder.forwardTo(request, limit.metadata);
@@ -196,7 +196,7 @@ export class ObjectService {
    */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;
-    const [caller] = metadata.get(CALLER_KEY);
+    const [caller] = metadata.get(CALLER_METADATA_KEY);
     return caller === undefined ? named : decodeURIComponent(String(caller));
   }
 
@@ -211,15 +211,15 @@ export class ObjectService {
  * Returns the built-in operation that the request calls. Undefined for an ordinary call of an object, and for an
  * operation that this version does not know.
  */
-function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): OperationSpec | undefined {
-  return isOperationCall({ type: type ?? "" }) ? operationSpec(name ?? "") : undefined;
+function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): ShardOperationSpec | undefined {
+  return isShardOperationCall({ type: type ?? "" }) ? shardOperationSpec(name ?? "") : undefined;
 }
 
 /** Throws DL_ERR_PERMISSION_DENIED if the call needs a higher role than "data", and the caller lacks that role. */
 function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   const type = request.type ?? "";
   if (stripBrowserPrefix(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
-  if (!isOperationCall({ type })) return;
+  if (!isShardOperationCall({ type })) return;
   // An unknown operation needs "admin", because this host may forward it to a host of a later version. That host knows
   // the operation and trusts this host's certificate.
   const role = operationOf(request)?.role ?? "admin";
@@ -233,8 +233,8 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
 function asUserCall<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
   const type = stripBrowserPrefix(call.type) ?? call.type;
-  if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
-    throw invalid("a browser client's call needs a caller, and an object or a collection");
+  if (!call.caller || (isShardOperationCall({ type }) && !shardOperationSpec(call.name)?.isOpenToBrowsers)) {
+    throw invalidArgument("a browser client's call needs a caller, and an object or a collection");
   }
   const isFromBrowser = call.isFromServer !== true;
   return { ...call, type, needsSchema: isFromBrowser || call.needsSchema, needsAuthorize: isFromBrowser };
@@ -253,7 +253,7 @@ export function throwUnlessObjectShard(host: Pick<HostCalls, "machineOf">, shard
 }
 
 /** Throws DL_ERR_INVALID_OPERATION if the shard holds objects, because a raw proposal could set any state. */
-export function refuseObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+export function throwIfObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
   if (!holdsObjects(host, shardId)) return;
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);
 }

@@ -8,13 +8,13 @@
  */
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { PinnedState } from "../api/exporter.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { callOptions } from "./data-calls.js";
 import { throwUnlessObjectShard } from "./object-calls.js";
 
-type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
+type PinHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 
 /** Creates the handlers of the gRPC methods that capture ("pin") a replica's state for a backup, and export it. */
 export function pinHandlers(host: HostCalls): PinHandlers {

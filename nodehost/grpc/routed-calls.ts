@@ -1,35 +1,35 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 
-import { createCallLimit, type HostLink, LatestValueBuffer } from "../../shared/client/port.js";
-import { type AnswerSent, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import { createCallLimit, type HostCallSender, LatestValueBuffer } from "../../shared/client/port.js";
+import { NODE_HOST_SERVICE, type OutgoingAnswer } from "../../shared/wire/index.js";
 import type {
-  BatchOnWire,
+  BatchProposalOnWire,
   CloseSessionOnWire,
-  DataCalls,
   GrpcCallContext,
+  LocalShardCalls,
+  NullableFields,
   OpenSessionOnWire,
   ProposeOnWire,
   ReadOnWire,
-  Sent,
   WatchOnWire,
   WatchReply,
 } from "./data-calls.js";
 import type { Forwarder } from "./forwarder.js";
 
-type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<AnswerSent[Kind]>;
-type RemoteCall<T> = (link: HostLink, timeoutMs: number) => Promise<T>;
+type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<OutgoingAnswer[Kind]>;
+type RemoteCall<T> = (link: HostCallSender, timeoutMs: number) => Promise<T>;
 
 const NOTHING = new Uint8Array(0);
 
 type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
-type Replies = AsyncIterator<Sent<WatchReply>>;
+type Replies = AsyncIterator<NullableFields<WatchReply>>;
 
 /** Serves proposals, reads, watches and sessions with the local replica, or else forwards them to another host. */
-export class RoutedCalls {
-  readonly #local: DataCalls;
+export class RoutedShardCalls {
+  readonly #local: LocalShardCalls;
   readonly #forwarder: Pick<Forwarder, "forward" | "forCaller">;
 
-  constructor(local: DataCalls, forwarder: Pick<Forwarder, "forward" | "forCaller">) {
+  constructor(local: LocalShardCalls, forwarder: Pick<Forwarder, "forward" | "forCaller">) {
     this.#local = local;
     this.#forwarder = forwarder;
   }
@@ -45,7 +45,7 @@ export class RoutedCalls {
     }
   }
 
-  async proposeBatch(request: BatchOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
+  async proposeBatch(request: BatchProposalOnWire, limit: GrpcCallContext): Promise<Reply<"proposeBatch">> {
     try {
       return await this.#local.proposeBatch(request, limit);
     } catch (refusal) {
@@ -79,14 +79,14 @@ export class RoutedCalls {
    * Starts a watch, here or on another host. It ends with an error, or when the signal of `limit` aborts. The iterator
    * keeps no reference to a reply that it has returned, so the reply's memory can be freed.
    */
-  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterable<Sent<WatchReply>> {
+  watch(request: WatchOnWire, limit: GrpcCallContext): AsyncIterable<NullableFields<WatchReply>> {
     let replies: Replies | undefined;
-    const open = async (opened: Replies): Promise<IteratorResult<Sent<WatchReply>>> => {
+    const open = async (opened: Replies): Promise<IteratorResult<NullableFields<WatchReply>>> => {
       const first = await opened.next();
       replies = opened;
       return first;
     };
-    const next = async (): Promise<IteratorResult<Sent<WatchReply>>> => {
+    const next = async (): Promise<IteratorResult<NullableFields<WatchReply>>> => {
       if (replies !== undefined) return replies.next();
       try {
         return await open(this.#local.watch(request, limit));
@@ -98,7 +98,7 @@ export class RoutedCalls {
         });
       }
     };
-    const leave = async (): Promise<IteratorResult<Sent<WatchReply>>> =>
+    const leave = async (): Promise<IteratorResult<NullableFields<WatchReply>>> =>
       (await replies?.return?.()) ?? { done: true, value: undefined };
     return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
   }

@@ -4,7 +4,7 @@
  * switch hosts unless the replica is stuck. Repeating a merely queued call on another host would run it twice, and add
  * to the load that made it wait.
  */
-import { GRACE_MS, SILENCE_MS } from "../../shared/client/port.js";
+import { ANSWER_GRACE_MS, HOST_SILENCE_TIMEOUT_MS } from "../../shared/client/port.js";
 import type { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
 
@@ -22,7 +22,7 @@ export class ShardWaitTracker {
   }
 
   onAnswer(shardId: ShardId, latencyMs: number, nowMs: TimeMs): void {
-    if (latencyMs >= GRACE_MS && latencyMs >= this.#latencyOf(shardId, nowMs))
+    if (latencyMs >= ANSWER_GRACE_MS && latencyMs >= this.#latencyOf(shardId, nowMs))
       this.#slowest.set(shardId, { latencyMs, answeredMs: nowMs });
   }
 
@@ -38,6 +38,6 @@ export class ShardWaitTracker {
 
   #latencyOf(shardId: ShardId, nowMs: TimeMs): number {
     const slowest = this.#slowest.get(shardId);
-    return slowest !== undefined && nowMs - slowest.answeredMs < SILENCE_MS ? slowest.latencyMs : 0;
+    return slowest !== undefined && nowMs - slowest.answeredMs < HOST_SILENCE_TIMEOUT_MS ? slowest.latencyMs : 0;
   }
 }

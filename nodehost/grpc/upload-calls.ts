@@ -8,11 +8,11 @@
  */
 import { OpError } from "../../shared/errors.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
-import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { App } from "../rsm/index.js";
 
-type UploadHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
+type UploadHandlers = Pick<GrpcHandlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
 
 /** Creates the handlers of the gRPC methods that upload an export to this host, and start a replica from it. */
 export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {

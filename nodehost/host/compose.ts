@@ -5,7 +5,7 @@
 
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { TextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
+import { PrometheusTextMetrics, teeMetrics } from "../../shared/env/text-metrics.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
@@ -13,13 +13,13 @@ import { parseHostPort } from "../../shared/input/host-port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { openCertificates } from "../../shared/tls/index.js";
-import { findDeployment } from "../agent/find-deployment.js";
+import { fetchDeploymentId } from "../agent/find-deployment.js";
 import { PostCrashDataCheck } from "../api/crash-check.js";
 import { PeriodicDataCheck } from "../api/data-check.js";
 import { ReplicaDataVerifier } from "../api/data-reader.js";
 import { EventHub } from "../api/event-hub.js";
 import { HostClock } from "../api/host-clock.js";
-import { LeaderHub } from "../api/leader-hub.js";
+import { LeaderUpdateHub } from "../api/leader-hub.js";
 import { WhileLeaderRunners } from "../api/leader-runs.js";
 import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
@@ -34,15 +34,15 @@ import {
   explainPermissionError,
   type HostIdentity,
   lockDirectory,
-  openHostFile,
+  openIdentityAndFeatureLevels,
   readIdentity,
   type StoredLevels,
-  storeDeployment,
-  storeLevels,
+  storeDeploymentId,
+  storeFeatureLevels,
 } from "../datadir/host-dir.js";
 import { StateMachineDirectories } from "../datadir/machine-directories.js";
 import { PEERS_FILE, PeerRegister } from "../datadir/peer-register.js";
-import { RowFile } from "../datadir/row-file.js";
+import { DurableStringMap } from "../datadir/row-file.js";
 import { type DirectoryRefusal, Engine } from "../engine/index.js";
 import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import type { LogDb } from "../logdb/port.js";
@@ -50,15 +50,15 @@ import { openWalLogDb } from "../logdb/wal-open.js";
 import { HostFeatureLevel } from "../peers/host-level.js";
 import { PeerClocks } from "../peers/peer-clocks.js";
 import { PeerConnectivityCheck } from "../peers/peer-contacts.js";
-import { PeerGate } from "../peers/peer-gate.js";
+import { PeerMessageFilter } from "../peers/peer-gate.js";
 import { withPeerLevels } from "../peers/peer-rules.js";
 import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
 import { type AddressBook, createTcpTransport, type Transport, type TransportTls } from "../transport/index.js";
 import { CleanupStack } from "./cleanup-stack.js";
 
 /** Opens all parts of a host in order: directory, identity, log, snapshots, engine, network. */
-export async function openParts(options: NodeHostOptions): Promise<Parts> {
-  const metrics = new TextMetrics();
+export async function openHostParts(options: NodeHostOptions): Promise<Parts> {
+  const metrics = new PrometheusTextMetrics();
   const env = withMetrics(options, metrics);
   const files = options.files ?? createRealFiles();
   const cleanup = new CleanupStack();
@@ -69,7 +69,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     cleanup.last("lock", () => lock.release());
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
     const expected = await expectedIdentityOf(options, files, env);
-    const openIdentity = () => openHostFile(files, options.dataDir, expected, env);
+    const openIdentity = () => openIdentityAndFeatureLevels(files, options.dataDir, expected, env);
     const { identity, levels } = await writeReleasingReserveIfFull(files, options.dataDir, openIdentity);
     const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
     const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
@@ -88,7 +88,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     cleanup.add("address book", async () => addressBook.close?.());
     const peers = await openPeers(options, { env, files, identity, fatal });
     cleanup.add("memory of peers", () => peers.close());
-    const leaders = new LeaderHub();
+    const leaders = new LeaderUpdateHub();
     const events = new EventHub({ timers: env.timers, logger: env.logger, listeners: options.listeners });
     cleanup.add("events", async () => events.close());
     const level = makeLevel(options, files, env, levels);
@@ -104,7 +104,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const engine: Engine = makeEngine(options, parts);
     cleanup.add("replicas", () => engine.close());
     const contacts = new PeerConnectivityCheck({ env, hostId: identity.hostId, transport });
-    const gate = new PeerGate({ env, engine, peers, addressBook, transport, contacts, clocks });
+    const gate = new PeerMessageFilter({ env, engine, peers, addressBook, transport, contacts, clocks });
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
     engine.start();
@@ -176,7 +176,7 @@ async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: E
   if (deploymentId !== undefined || master === undefined) return { hostId, deploymentId };
   if ((await readIdentity(files, dataDir)) !== undefined) return { hostId, deploymentId };
   const newId = hostId ?? env.random.uuid();
-  return { hostId: newId, deploymentId: await findDeployment(master, newId, { env, name: newId, mutualTls }) };
+  return { hostId: newId, deploymentId: await fetchDeploymentId(master, newId, { env, name: newId, mutualTls }) };
 }
 
 /**
@@ -187,7 +187,7 @@ async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: E
 function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity): Parts["takeDeployment"] {
   if (identity.deploymentId !== DEFAULT_DEPLOYMENT_ID) return undefined;
   return async (deploymentId) => {
-    await storeDeployment(files, dataDir, deploymentId);
+    await storeDeploymentId(files, dataDir, deploymentId);
     Object.assign(identity, { deploymentId });
   };
 }
@@ -195,7 +195,7 @@ function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity):
 /**
  * Returns the host's Env, which sends metrics both to the host's own registry and to the registry that the caller gave.
  */
-function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics): Env {
+function withMetrics({ env, logger, metrics }: NodeHostOptions, own: PrometheusTextMetrics): Env {
   const given = env ?? createRealEnv(logger === undefined ? {} : { logger });
   const others = metrics ?? given.metrics;
   return { ...given, metrics: others === noMetrics ? own : teeMetrics(own, others) };
@@ -283,7 +283,12 @@ function makeLevel(
   stored: StoredLevels,
 ): HostFeatureLevel {
   const hasMasters = master !== undefined;
-  return new HostFeatureLevel({ env, hasMasters, stored, store: (levels) => storeLevels(files, dataDir, levels) });
+  return new HostFeatureLevel({
+    env,
+    hasMasters,
+    stored,
+    store: (levels) => storeFeatureLevels(files, dataDir, levels),
+  });
 }
 
 interface TransportContext {
@@ -329,7 +334,7 @@ interface EngineContext extends Omit<TransportContext, "tls" | "level" | "clock"
   readonly snapshots: SnapshotStore;
   readonly machines: StateMachineDirectories;
   readonly transport: Transport;
-  readonly leaders: LeaderHub;
+  readonly leaders: LeaderUpdateHub;
   readonly events: EventHub;
   readonly fatal: FatalRelay;
   readonly peers: PeerRegister;
@@ -395,7 +400,7 @@ async function openPeers(options: NodeHostOptions, context: LogContext): Promise
       return identity.deploymentId;
     },
   };
-  return new PeerRegister(self, await RowFile.open(file), env);
+  return new PeerRegister(self, await DurableStringMap.open(file), env);
 }
 
 function recordedSnapshots(logDb: LogDb): Map<string, SnapshotMeta> {

@@ -6,28 +6,28 @@
  */
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { CallOptions } from "../api/call-options.js";
-import { checkOptions } from "../api/check-options.js";
+import { checkNodeHostOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
-import { CLOSE_TIMEOUT_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
+import { CLOSE_TIMEOUT_MS, type NodeHostOptions, resolveCallTimeoutMs } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
-import { Readiness } from "../api/readiness.js";
+import { HostReadinessTracker } from "../api/readiness.js";
 import { awaitWithinTimeout } from "../api/waiting.js";
 import { injectStateMachineModule } from "../objects/app.js";
 import { objectCalls } from "../objects/host.js";
 import { serveObjects } from "../objects/http/gateway.js";
 import * as machineCode from "../objects/machines.js";
 import type { App } from "../rsm/state-machine.js";
-import { openParts } from "./compose.js";
-import { type Services, startServices } from "./services.js";
+import { openHostParts } from "./compose.js";
+import { type HostServices, startHostServices } from "./services.js";
 
 /**
  * A Raft node that runs replicas of many shards (Raft groups) in this process. `open` a host, start replicas, propose
  * and read, then `close` it. All methods may be called at any time and concurrently; none of them blocks the process.
  */
 export class NodeHost extends HostCalls implements AsyncDisposable {
-  #services: Services | undefined;
+  #services: HostServices | undefined;
   #closing: Promise<void> | undefined;
-  #readiness: Readiness | undefined;
+  #readiness: HostReadinessTracker | undefined;
 
   private constructor(parts: Parts, options: NodeHostOptions) {
     super(parts, options);
@@ -57,7 +57,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * ```
    */
   static async open(options: NodeHostOptions, call?: CallOptions): Promise<NodeHost> {
-    checkOptions(options);
+    checkNodeHostOptions(options);
     const opening = NodeHost.#open(options);
     try {
       return await awaitWithinTimeout(
@@ -74,10 +74,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   static async #open(options: NodeHostOptions): Promise<NodeHost> {
-    const parts = await openParts(options);
+    const parts = await openHostParts(options);
     const host = new NodeHost(parts, options);
     try {
-      host.#services = await startServices({
+      host.#services = await startHostServices({
         host,
         env: parts.env,
         files: parts.files,
@@ -105,7 +105,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * A function that serves an API call stream from a client in this process. Undefined if the API is off or needs
    * certificates. @internal
    */
-  get serveLocal(): Services["serveLocal"] {
+  get serveLocal(): HostServices["serveLocal"] {
     return this.#services?.serveLocal;
   }
 
@@ -148,10 +148,10 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
-  watchReadiness(hasNetwork?: () => boolean): Readiness {
+  watchReadiness(hasNetwork?: () => boolean): HostReadinessTracker {
     const { engine, logDb, env } = this.parts;
     const failures = this.#services?.startFailures;
-    return new Readiness({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
+    return new HostReadinessTracker({ engine, logDb, env, calls: this.calls, failures, hasNetwork });
   }
 
   /**
@@ -160,7 +160,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * stays locked until the process ends. If effects of objects are still running, they first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
-    this.#closing ??= this.#close(timeoutOf(options, CLOSE_TIMEOUT_MS));
+    this.#closing ??= this.#close(resolveCallTimeoutMs(options, CLOSE_TIMEOUT_MS));
     return this.#closing;
   }
   async #close(timeoutMs: number): Promise<void> {

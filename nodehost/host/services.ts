@@ -3,9 +3,9 @@
  * module also restarts every replica whose data and app are on this host. These restarts need no master.
  */
 
-import { Guard, portWarning } from "../../shared/access/index.js";
+import { apiAccessWarning, Guard } from "../../shared/access/index.js";
 import type { Env } from "../../shared/env/env.js";
-import type { TextMetrics } from "../../shared/env/text-metrics.js";
+import type { PrometheusTextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { withPortOf } from "../../shared/input/host-port.js";
@@ -13,16 +13,16 @@ import { CertificateExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { appNameForStorage, CREATE_ON_DISK } from "../../shared/types/storage.js";
-import { MasterAgent } from "../agent/agent.js";
-import { awaitDeployment } from "../agent/find-deployment.js";
+import { HostAgent } from "../agent/agent.js";
+import { waitForDeploymentId } from "../agent/find-deployment.js";
 import { DiskSpaceMeter } from "../agent/fullest-disk.js";
-import { LoadMeter } from "../agent/load-meter.js";
+import { HostLoadMeter } from "../agent/load-meter.js";
 import { StateMachineSizeCache } from "../agent/machine-sizes.js";
 import { connectMasters } from "../agent/master-bus.js";
 import { ReplicationLagTracker } from "../agent/member-lags.js";
 import { buildHostReport } from "../agent/report.js";
 import { ReportTiming } from "../agent/report-pace.js";
-import { RequestExecutor } from "../agent/request-executor.js";
+import { MasterRequestExecutor } from "../agent/request-executor.js";
 import { ShardLoadMeter } from "../agent/shard-loads.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { HostCalls } from "../api/host-calls.js";
@@ -31,8 +31,8 @@ import { replicaInfo, silentPeersForReport } from "../api/info.js";
 import type { MasterLink } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { RegistryFeed } from "../api/registry-feed.js";
-import { pauseOrCancel } from "../api/waiting.js";
-import { warn } from "../api/warn.js";
+import { sleepUnlessCanceled } from "../api/waiting.js";
+import { logOrEmitWarning } from "../api/warn.js";
 import { StateMachineDirectories } from "../datadir/machine-directories.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import { type GrpcService, startNodeHostService } from "../grpc/grpc-service.js";
@@ -41,13 +41,13 @@ import type { PeerConnectivityCheck } from "../peers/peer-contacts.js";
 import { REFUSED_DIRECTORY_ADVICE } from "../peers/peer-gate.js";
 import type { App } from "../rsm/index.js";
 
-/** The parts of an opened host that `startServices` needs. */
-export interface ServicesContext {
+/** The parts of an opened host that `startHostServices` needs. */
+export interface HostServicesContext {
   readonly host: HostCalls;
   readonly env: Env;
   readonly files: Files;
   readonly logDb: LogDb;
-  readonly metrics: Pick<TextMetrics, "totals">;
+  readonly metrics: Pick<PrometheusTextMetrics, "totals">;
   readonly engine: Pick<Engine, "replica" | "replicas" | "hosts" | "setSnapshotRate" | "whileOpening">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerConnectivityCheck;
@@ -60,7 +60,7 @@ export interface ServicesContext {
 }
 
 /** The running services of a host: its gRPC API and its reports to the masters, if they are configured. */
-export interface Services {
+export interface HostServices {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;
   readonly serveLocal: GrpcService["serveLocal"];
@@ -83,12 +83,12 @@ const REGISTRY_PAGE_MS = 1_000;
 const CONCURRENT_RESTARTS = 4;
 
 /** Restarts the host's replicas, then starts its gRPC API and its reports to the masters, if they are configured. */
-export async function startServices(context: ServicesContext): Promise<Services> {
+export async function startHostServices(context: HostServicesContext): Promise<HostServices> {
   const { host, env, files } = context;
   const { options } = host;
   const apps = appsByName(options.apps ?? []);
   const startFailures = await context.engine.whileOpening(() => restartAll(context, apps));
-  const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
+  const meter = new HostLoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
   const disk = new DiskSpaceMeter(files, options);
   const sizes = new StateMachineSizeCache(new StateMachineDirectories(files, options.dataDir));
@@ -124,7 +124,9 @@ export async function startServices(context: ServicesContext): Promise<Services>
     const reporter: Reporter = { agent: undefined };
     if (master !== undefined) {
       const warnings = (): string[] =>
-        [expiry?.refusal, service && portWarning(service.address, guard)].filter((warning) => warning !== undefined);
+        [expiry?.refusal, service && apiAccessWarning(service.address, guard)].filter(
+          (warning) => warning !== undefined,
+        );
       const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry, warnings };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
       void reportElections(host, reporter);
@@ -154,7 +156,7 @@ function appsByName(given: readonly App[]): Map<string, App> {
  * Restarts the replicas whose data is on this host, and returns the errors by shard. A replica that cannot start is
  * logged and skipped, so that the other replicas run.
  */
-async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, App>): Promise<Map<ShardId, string>> {
+async function restartAll(context: HostServicesContext, apps: ReadonlyMap<string, App>): Promise<Map<ShardId, string>> {
   const { host, env, logDb } = context;
   const failures = new Map<ShardId, string>();
   if (apps.size === 0) return failures;
@@ -191,7 +193,7 @@ async function restartAll(context: ServicesContext, apps: ReadonlyMap<string, Ap
  * is refused only if it is outdated or copied, or if this host was removed. Even a removed host keeps running as long
  * as it has a replica, because that replica's shard may need it.
  */
-function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
+function refuseDirectory({ env, refuse, host }: HostServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
     refuse({ code, detail: `${detail}; ${REFUSED_DIRECTORY_ADVICE}` });
   } else if (code === "DL_ERR_HOST_REMOVED" && host.engineStats().replicas === 0) {
@@ -211,7 +213,10 @@ interface RunningAgent {
  * deployment id moves to the deployment of the first masters that answer. Its agent is then restarted, because the id
  * is part of every NATS subject.
  */
-async function runAgent(context: ServicesContext, start: () => Promise<RunningAgent>): Promise<() => Promise<void>> {
+async function runAgent(
+  context: HostServicesContext,
+  start: () => Promise<RunningAgent>,
+): Promise<() => Promise<void>> {
   const { host, env, logDb, takeDeployment } = context;
   let agent: RunningAgent | undefined = await start();
   if (takeDeployment === undefined) return agent.close;
@@ -228,7 +233,12 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
     }
     if (deploymentId === host.identity.deploymentId)
       env.logger.info({ deploymentId }, "adopted the deployment id of the masters");
-    else warn(env.logger, { deploymentId }, `the masters have deployment ${deploymentId}, but ${KEEPS_DEFAULT}`);
+    else
+      logOrEmitWarning(
+        env.logger,
+        { deploymentId },
+        `the masters have deployment ${deploymentId}, but ${KEEPS_DEFAULT}`,
+      );
   };
   const stopAgent = async (): Promise<void> => {
     const running = agent;
@@ -239,8 +249,8 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
   let moving: Promise<void> | undefined;
   const follow = async (): Promise<void> => {
     const ask = async (options: CallOptions): Promise<number> => (await agent?.askDeployment(options)) ?? 0;
-    for (let isDone = false; !isDone; await pauseOrCancel(env, MOVE_RETRY_MS, closing.signal)) {
-      const deploymentId = await awaitDeployment(ask, env, closing.signal);
+    for (let isDone = false; !isDone; await sleepUnlessCanceled(env, MOVE_RETRY_MS, closing.signal)) {
+      const deploymentId = await waitForDeploymentId(ask, env, closing.signal);
       closing.signal.throwIfAborted();
       moving = move(deploymentId).then(
         () => {
@@ -267,7 +277,7 @@ const KEEPS_DEFAULT =
 
 /** Refers to the agent that reports to the masters, once that agent has started. */
 interface Reporter {
-  agent: MasterAgent | undefined;
+  agent: HostAgent | undefined;
 }
 
 /** Tells the reporting agent whenever a replica of this host is elected leader. Runs until the host closes. */
@@ -282,7 +292,7 @@ interface AgentContext {
   readonly openedMs: number;
   readonly apps: ReadonlyMap<string, App>;
   readonly apiAddress: string;
-  readonly meter: LoadMeter;
+  readonly meter: HostLoadMeter;
   readonly loads: ShardLoadMeter;
   readonly disk: DiskSpaceMeter;
   readonly expiry: CertificateExpiryWatch | undefined;
@@ -291,15 +301,15 @@ interface AgentContext {
   readonly registry: RegistryFeed;
 }
 
-async function startAgent(context: ServicesContext, link: MasterLink, rest: AgentContext): Promise<RunningAgent> {
+async function startAgent(context: HostServicesContext, link: MasterLink, rest: AgentContext): Promise<RunningAgent> {
   const { host, env, files, contacts } = context;
   const { apps, apiAddress, openedMs, meter, loads, disk, registry } = rest;
-  const { dataDir } = host.options;
-  const late: { agent: MasterAgent | undefined } = { agent: undefined };
+  const { dataDir, mutualTls } = host.options;
+  const { identity } = host;
+  const late: { agent: HostAgent | undefined } = { agent: undefined };
   const poke = (): void => late.agent?.poke();
-  const executor = new RequestExecutor({ host, identity: host.identity, apps, files, dataDir, env, onDone: poke });
+  const executor = new MasterRequestExecutor({ host, identity, apps, files, dataDir, env, onDone: poke });
   await executor.open();
-  const { mutualTls } = host.options;
   const pace = new ReportTiming(link);
   const lags = new ReplicationLagTracker();
   const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
@@ -326,7 +336,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   if (readRegistry !== undefined) {
     registry.connect((afterShardId) => readRegistry(afterShardId, { timeoutMs: REGISTRY_PAGE_MS }));
   }
-  const agent = new MasterAgent({
+  const agent = new HostAgent({
     client,
     url: masters.url,
     env,

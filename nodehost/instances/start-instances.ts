@@ -3,7 +3,7 @@ import type { Logger } from "../../shared/env/env.js";
 import { warnIfHeapsExceedMemory } from "../../shared/env/heap.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
-import { instancesForCores, Supervisor, startChild } from "../../shared/instances/index.js";
+import { instanceCountForCores, Supervisor, startChild } from "../../shared/instances/index.js";
 
 /** Name of the function that the application's module exports. */
 export const START_FUNCTION_NAME = "start";
@@ -57,7 +57,7 @@ export interface Instances {
  */
 export function startInstances(options: InstancesOptions): Instances {
   const { module, count: wanted = "auto", logger } = options;
-  const count = wanted === "auto" ? instancesForCores() : wanted;
+  const count = wanted === "auto" ? instanceCountForCores() : wanted;
   if (!Number.isSafeInteger(count) || count < 1 || count > COUNT_MAX) {
     throw new OpError(
       "DL_ERR_INVALID_CONFIG",

@@ -8,7 +8,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { Socket } from "node:net";
 import { LIMITS } from "../../shared/limits.js";
-import type { CheckRequest } from "./live-reader.js";
+import type { LmdbCheckRequest } from "./live-reader.js";
 import { firstErrorLine, type LmdbCheckResult, verdictOfChildExit } from "./walk.js";
 import { CheckProgressLine } from "./walk-steps.js";
 
@@ -17,11 +17,11 @@ const OUTPUT_LENGTH_MAX = 4_096;
 const IDLE_MS = 5_000;
 
 /** The idle child processes of a host, keyed by the path of the program that they run. */
-export type IdleCheckProcesses = Map<string, CheckProcess>;
+export type IdleLmdbCheckProcesses = Map<string, LmdbCheckProcess>;
 
 /** A child process that checks LMDB environments for damage, one at a time. It is reused after a check that passed. */
-export class CheckProcess {
-  readonly #idle: IdleCheckProcesses;
+export class LmdbCheckProcess {
+  readonly #idle: IdleLmdbCheckProcesses;
   readonly #program: string;
   readonly #child: ChildProcess;
   #stdout = "";
@@ -31,13 +31,13 @@ export class CheckProcess {
   #settle: ((result: LmdbCheckResult) => void) | undefined;
 
   /** Takes the idle child for this program, if there is one. The caller must call the child's `check` immediately. */
-  static takeIdle(idle: IdleCheckProcesses, program: string): CheckProcess | undefined {
+  static takeIdle(idle: IdleLmdbCheckProcesses, program: string): LmdbCheckProcess | undefined {
     const found = idle.get(program);
     idle.delete(program);
     return found;
   }
 
-  constructor(idle: IdleCheckProcesses, program: string, env: NodeJS.ProcessEnv) {
+  constructor(idle: IdleLmdbCheckProcesses, program: string, env: NodeJS.ProcessEnv) {
     this.#idle = idle;
     this.#program = program;
     const child: ChildProcess = spawn(process.execPath, [program], { env, windowsHide: true });
@@ -57,7 +57,7 @@ export class CheckProcess {
   }
 
   /** Runs one check. A large file takes a long time, so the timeout counts from the child's last sign of progress. */
-  async check(request: CheckRequest, signal: AbortSignal): Promise<LmdbCheckResult> {
+  async check(request: LmdbCheckRequest, signal: AbortSignal): Promise<LmdbCheckResult> {
     [this.#stdout, this.#stderr] = ["", ""];
     this.#killAfter(LIMITS.lmdbWalkMs, "ref");
     signal.addEventListener("abort", this.#kill);

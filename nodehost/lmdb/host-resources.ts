@@ -1,13 +1,13 @@
 /** Resources that all LMDB files of one host share. */
 import type { RootDatabase } from "lmdb";
 import type { SharedStoreResources } from "../../shared/types/storage.js";
-import type { IdleCheckProcesses } from "./check-process.js";
+import type { IdleLmdbCheckProcesses } from "./check-process.js";
 import { LargeValueLoader, LargeValuePredictor } from "./large-values.js";
 import { PageCacheWarmer } from "./page-cache.js";
 
 /** What all LMDB files of one host share: idle check processes, and the helpers that fill the page cache. */
 export class SharedLmdbResources {
-  readonly idleChecks: IdleCheckProcesses = new Map();
+  readonly idleChecks: IdleLmdbCheckProcesses = new Map();
   readonly pageCache = new PageCacheWarmer();
   readonly #largeValues = new LargeValueLoader();
 

@@ -6,7 +6,16 @@
  * Invariant: as in read-ahead.ts, loading is only a hint. The loader gives up if it finds anything unexpected.
  */
 import { closeSync, openSync, readSync } from "node:fs";
-import { DEPTH_MAX, findChild, findLargeValue, MAGIC, META, newerMeta, PAGE, readUint48At } from "./pages.js";
+import {
+  findChildPageNumber,
+  findLargeValue,
+  LMDB_MAGIC,
+  LMDB_META_OFFSETS,
+  LMDB_PAGE_LAYOUT,
+  LMDB_TREE_DEPTH_MAX,
+  newerMetaPage,
+  readUint48At,
+} from "./pages.js";
 
 const CHUNK_BYTES = 1024 * 1024;
 const META_BYTES = 256;
@@ -61,15 +70,15 @@ export class LargeValueLoader {
       return buffer.subarray(offset, offset + length);
     };
     const first = read(0, META_BYTES);
-    if (first.readUInt32LE(META.magic) !== MAGIC) return undefined;
-    const pageSize = first.readUInt32LE(META.pageSize);
-    const meta = newerMeta(first, read(pageSize, META_BYTES, META_BYTES));
-    let page = readUint48At(meta, META.root);
-    for (let depth = Math.min(meta.readUInt16LE(META.depth), DEPTH_MAX); depth > 1; depth--)
-      page = findChild(read(page * pageSize, pageSize), key);
+    if (first.readUInt32LE(LMDB_META_OFFSETS.magic) !== LMDB_MAGIC) return undefined;
+    const pageSize = first.readUInt32LE(LMDB_META_OFFSETS.pageSize);
+    const meta = newerMetaPage(first, read(pageSize, META_BYTES, META_BYTES));
+    let page = readUint48At(meta, LMDB_META_OFFSETS.root);
+    for (let depth = Math.min(meta.readUInt16LE(LMDB_META_OFFSETS.depth), LMDB_TREE_DEPTH_MAX); depth > 1; depth--)
+      page = findChildPageNumber(read(page * pageSize, pageSize), key);
     const value = findLargeValue(read(page * pageSize, pageSize), key);
     if (value === undefined) return undefined;
-    const start = value.first * pageSize + PAGE.header;
+    const start = value.first * pageSize + LMDB_PAGE_LAYOUT.header;
     const end = start + value.bytes;
     for (let at = start; at < end; at += CHUNK_BYTES) read(at, Math.min(CHUNK_BYTES, end - at));
     return { start, end };

@@ -7,10 +7,10 @@ import { type TestContext, test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { silentLogger } from "../../shared/env/env.js";
 import { tempDir } from "../../test/kit/temp.js";
-import { keyOf } from "../apps/kv-disk/pair-codec.js";
-import { PairTable } from "../apps/kv-disk/pair-table.js";
+import { toLmdbKey } from "../apps/kv-disk/pair-codec.js";
+import { KvDiskTable } from "../apps/kv-disk/pair-table.js";
 import { openCheckedLmdb, openLmdb } from "./index.js";
-import { readRecords } from "./live-reader.js";
+import { feedRecordsToChecker } from "./live-reader.js";
 import { CheckProgressLine } from "./walk-steps.js";
 
 const NEVER = new AbortController().signal;
@@ -20,7 +20,7 @@ const BRANCH = 1;
 
 async function filled(t: TestContext, shared = {}) {
   const directory = await tempDir();
-  const table = await PairTable.open(directory, { env: { logger: silentLogger, now: () => 0, shared } });
+  const table = await KvDiskTable.open(directory, { env: { logger: silentLogger, now: () => 0, shared } });
   t.after(() => table.close());
   const put = async (from: number, count: number, value: string): Promise<void> => {
     for (let n = from; n < from + count; n++) table.set(`key ${1_000 + n}`, value, Buffer.from(value));
@@ -86,7 +86,7 @@ test("a changed key of an inner page is damage, although all records have their 
 test("a record that has vanished is damage", async (t) => {
   const { directory, table } = await filled(t);
   const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
-  await db.remove(keyOf("key 1007"));
+  await db.remove(toLmdbKey("key 1007"));
   await db.close();
   await assert.rejects(table.check(NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /299 are there, 300 should be/ });
   const view = table.view();
@@ -104,7 +104,7 @@ test("a reader renews its transaction when commits pile up, and then does not co
       add: (_: Buffer, value: Buffer) => void seen.push(value[0]),
       compareTotals: () => void seen.push("totals"),
     };
-    readRecords(db, checker, () => {
+    feedRecordsToChecker(db, checker, () => {
       if (seen.length === 1) for (let n = 0; n < commits; n++) db.putSync(Buffer.of(3), Buffer.of(commits));
     });
     return seen;

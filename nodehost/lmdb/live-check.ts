@@ -9,14 +9,14 @@ import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { RootDatabase } from "lmdb";
 import { errorText, OpError } from "../../shared/errors.js";
-import { CheckProcess, type IdleCheckProcesses } from "./check-process.js";
+import { type IdleLmdbCheckProcesses, LmdbCheckProcess } from "./check-process.js";
 import { type LmdbCheckResult, runChildWithoutPreloadsFirst } from "./walk.js";
 
 /** The options of `checkLiveLmdb`, which checks an LMDB environment while it is in use. */
 export interface LiveCheckOptions {
   readonly db: Pick<RootDatabase, "readerCheck">;
   readonly directory: string;
-  readonly idle: IdleCheckProcesses;
+  readonly idle: IdleLmdbCheckProcesses;
   /** A module that calls `runCheckChildProcess`. */
   readonly program: URL;
   /**
@@ -36,8 +36,8 @@ export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
   const file = join(check.directory, "data.mdb");
   const program = fileURLToPath(check.program);
   const read = (): Promise<LmdbCheckResult> =>
-    runChildWithoutPreloadsFirst((env) => run(check, () => new CheckProcess(check.idle, program, env)));
-  const reused = await run(check, () => CheckProcess.takeIdle(check.idle, program));
+    runChildWithoutPreloadsFirst((env) => run(check, () => new LmdbCheckProcess(check.idle, program, env)));
+  const reused = await run(check, () => LmdbCheckProcess.takeIdle(check.idle, program));
   const first = reused.verdict === "notBegun" ? await read() : reused;
   // The verdict "damaged" causes the replica to be replaced, so confirm it with a second child. Real damage is found
   // again, whereas a random failure of one process is not.
@@ -49,7 +49,7 @@ export async function checkLiveLmdb(check: LiveCheckOptions): Promise<void> {
   throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
 }
 
-async function run(check: LiveCheckOptions, child: () => CheckProcess | undefined): Promise<LmdbCheckResult> {
+async function run(check: LiveCheckOptions, child: () => LmdbCheckProcess | undefined): Promise<LmdbCheckResult> {
   const { directory, isWhole = false, signal } = check;
   if (signal.aborted) return { verdict: "unfinished", ended: "canceled" };
   try {

@@ -13,7 +13,7 @@ import { setPriority } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { open, type RootDatabase, type Transaction } from "lmdb";
-import { detailOf, errorText, isOpError } from "../../shared/errors.js";
+import { errorDetailOf, errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSystemFailure } from "./open.js";
 import { lmdbOptions } from "./options.js";
@@ -43,7 +43,7 @@ const UNCOPIED = {
  * A request to the child process to check the LMDB in `directory`, sent as one line of JSON on its stdin. With
  * `isWhole`, the child reads everything in one transaction, so that the totals can be compared.
  */
-export interface CheckRequest {
+export interface LmdbCheckRequest {
   readonly directory: string;
   readonly isWhole: boolean;
 }
@@ -54,20 +54,20 @@ export async function runCheckChildProcess(createChecker: () => RecordChecker): 
     lowerPriority();
     for await (const line of createInterface({ input: process.stdin })) await check(JSON.parse(line), createChecker());
   } catch (error) {
-    writeSync(STDERR, `${isOpError(error) ? detailOf(error) : errorText(error)}\n`);
+    writeSync(STDERR, `${isOpError(error) ? errorDetailOf(error) : errorText(error)}\n`);
     writeSync(STDOUT, isSystemFailure(error) ? CheckProgressLine.Hindered : CheckProgressLine.Damaged);
   }
   // Exit explicitly, because a preloaded module may have left timers or servers running.
   process.exit(0);
 }
 
-async function check({ directory, isWhole }: CheckRequest, checker: RecordChecker): Promise<void> {
+async function check({ directory, isWhole }: LmdbCheckRequest, checker: RecordChecker): Promise<void> {
   // Check the access to the files first: lmdb may crash on a file that it cannot open, which would look like damage.
   accessSync(join(directory, "data.mdb"), constants.R_OK);
   accessSync(join(directory, "lock.mdb"), constants.R_OK | constants.W_OK);
   writeSync(STDOUT, CheckProgressLine.Begun);
   const db: Db = open({ ...lmdbOptions(directory), keyEncoding: "binary", encoder: UNCOPIED, readOnly: true });
-  readRecords(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
+  feedRecordsToChecker(db, checker, pace, isWhole ? Number.POSITIVE_INFINITY : COMMITS_MAX);
   // Close the file first, because the host may remove or replace the file as soon as it has the verdict.
   await db.close();
   writeSync(STDOUT, CheckProgressLine.Healthy);
@@ -92,7 +92,12 @@ function pace(bytes: number, tookMs: number): void {
 }
 
 /** Passes all records to the checker. Calls `afterSlice`, which may block, after each batch of records. */
-export function readRecords(db: Db, checker: RecordChecker, afterSlice: typeof pace, commitsMax = COMMITS_MAX): void {
+export function feedRecordsToChecker(
+  db: Db,
+  checker: RecordChecker,
+  afterSlice: typeof pace,
+  commitsMax = COMMITS_MAX,
+): void {
   const commits = (): number => (db.getStats() as { readonly lastTxnId: number }).lastTxnId;
   let begunAt = commits();
   db.resetReadTxn();

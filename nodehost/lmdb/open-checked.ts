@@ -15,7 +15,13 @@ import type { SharedStoreResources } from "../../shared/types/storage.js";
 import { SharedLmdbResources } from "./host-resources.js";
 import { checkLiveLmdb, type LiveCheckOptions } from "./live-check.js";
 import { type LmdbEncoding, openLmdb } from "./open.js";
-import { isMostlyFree, type LmdbRewrite, type RewriteOptions, removeRewriteLeftovers, rewriteLmdb } from "./rewrite.js";
+import {
+  hasMostlyFreePages,
+  type LmdbRewriteResult,
+  type RewriteOptions,
+  removeRewriteLeftovers,
+  rewriteLmdb,
+} from "./rewrite.js";
 import { InUseMarkerFile } from "./use-mark.js";
 import { verifyLmdbInChildProcess } from "./walk.js";
 
@@ -34,7 +40,7 @@ export interface CheckedLmdb {
    * The result of rewriting the file to drop its free pages (rewrite.ts). Undefined unless the file consisted mostly of
    * free pages when it was opened.
    */
-  readonly rewrite?: LmdbRewrite | undefined;
+  readonly rewrite?: LmdbRewriteResult | undefined;
   /** File name for error messages. */
   readonly file: string;
   /** Size of the file when it was opened. */
@@ -68,7 +74,10 @@ export interface CheckedLmdb {
  * Queues the rewrites of files that share a disk. If a rewrite's signal is aborted, the rewrite need not wait in the
  * queue, because it copies nothing.
  */
-export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>, signal?: AbortSignal) => Promise<LmdbRewrite>;
+export type RewriteQueue = (
+  rewrite: () => Promise<LmdbRewriteResult>,
+  signal?: AbortSignal,
+) => Promise<LmdbRewriteResult>;
 
 /** The options of `openCheckedLmdb`. */
 export interface OpenOptions extends RewriteOptions {
@@ -105,7 +114,7 @@ export async function openCheckedLmdb<T>(
   const open = () =>
     openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary", noReadAhead: true, ...options.coding });
   const found = await open();
-  const rewrite = isMostlyFree(found, bytes)
+  const rewrite = hasMostlyFreePages(found, bytes)
     ? await inTurn(() => rewriteLmdb(found, directory, bytes, options), signal)
     : undefined;
   const db = rewrite === undefined ? found : await open();

@@ -8,7 +8,7 @@ import { open as openFile, stat } from "node:fs/promises";
 import { constants } from "node:os";
 import { join } from "node:path";
 import { type Key, open, type RootDatabase } from "lmdb";
-import { isDiskFull, systemCode } from "../../shared/errors.js";
+import { isDiskFull, systemErrorCode } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { lmdbDiskFullError } from "./commit.js";
 import { lmdbOptions } from "./options.js";
@@ -39,7 +39,7 @@ const SYSTEM_ERRNOS: readonly unknown[] = [
 
 /** True if the error comes from the operating system, and so says nothing about the content of a file. */
 export function isSystemFailure(error: unknown): boolean {
-  if (isDiskFull(error) || systemCode(error) !== undefined) return true;
+  if (isDiskFull(error) || systemErrorCode(error) !== undefined) return true;
   return isError(error) && "code" in error && SYSTEM_ERRNOS.includes(error.code);
 }
 
@@ -54,7 +54,7 @@ export interface LmdbEncoding {
  * Copies small values into Node's buffer pool, which is much faster than allocating. A retained value keeps its whole
  * pool buffer in memory.
  */
-export const POOLED_VALUES: LmdbEncoding = {
+export const POOLED_VALUE_ENCODING: LmdbEncoding = {
   encoder: {
     encode: (value) => value,
     decode({ buffer, byteOffset, length }) {

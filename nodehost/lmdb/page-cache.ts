@@ -41,14 +41,14 @@ const RELOAD_BYTES_PER_FAULT = 64 * 1024;
 const CHUNK_BYTES = 1024 * 1024;
 
 /** The measurements from which `PageCacheWarmer` estimates whether the files are in the kernel's page cache. */
-export interface MemoryProbe {
+export interface PageCacheProbe {
   now(): number;
   /** The number of major page faults (those that read from a disk) of all threads. */
   faults(): number;
   availableBytes(): number;
 }
 
-const PROCESS: MemoryProbe = {
+const PROCESS: PageCacheProbe = {
   now: () => performance.now(),
   faults: () => process.resourceUsage().majorPageFault,
   availableBytes: availableMemoryBytes,
@@ -56,7 +56,7 @@ const PROCESS: MemoryProbe = {
 
 /** Estimates whether a host's LMDB files are in the kernel's page cache, and loads them into it. It stores no data. */
 export class PageCacheWarmer {
-  readonly #probe: MemoryProbe;
+  readonly #probe: PageCacheProbe;
   /** The last known size of each open file. */
   readonly #sizes = new Map<string, number>();
   #totalBytes = 0;

@@ -9,15 +9,23 @@
  */
 
 /** Byte offsets in a page's header, the size of that header, and the flag bits of branch and leaf pages. */
-export const PAGE = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
+export const LMDB_PAGE_LAYOUT = { flags: 18, nodes: 20, header: 24, isBranch: 1, isLeaf: 2 };
 const NODE = { flags: 4, keySize: 6, header: 8, hasOwnPages: 1 };
 /** Offsets in the two meta pages at the start of the file. The page with the higher transaction id is the valid one. */
-export const META = { magic: 24, pageSize: 48, depth: 102, leaves: 112, valuePages: 120, root: 136, transaction: 152 };
-/** The number at `META.magic` that identifies an LMDB file. */
-export const MAGIC = 0xbeefc0de;
+export const LMDB_META_OFFSETS = {
+  magic: 24,
+  pageSize: 48,
+  depth: 102,
+  leaves: 112,
+  valuePages: 120,
+  root: 136,
+  transaction: 152,
+};
+/** The number at `LMDB_META_OFFSETS.magic` that identifies an LMDB file. */
+export const LMDB_MAGIC = 0xbeefc0de;
 const PAGE_NUMBER_BYTES = 6;
 /** Code that reads LMDB's pages directly descends to at most this B-tree depth. */
-export const DEPTH_MAX = 32;
+export const LMDB_TREE_DEPTH_MAX = 32;
 
 /** A value that is stored in overflow pages. `first` is the number of its first page. */
 export interface LargeValue {
@@ -26,36 +34,38 @@ export interface LargeValue {
 }
 
 /** A summary of a leaf page: its number of records, and its large values. */
-export interface Leaf {
+export interface LeafPageSummary {
   readonly records: number;
   /** The values that are stored in overflow pages. */
   readonly values: readonly LargeValue[];
 }
 
 /** Returns the valid meta page. Of the file's two meta pages, that is the one with the higher transaction id. */
-export function newerMeta(first: Buffer, second: Buffer): Buffer {
-  return readUint48At(first, META.transaction) > readUint48At(second, META.transaction) ? first : second;
+export function newerMetaPage(first: Buffer, second: Buffer): Buffer {
+  return readUint48At(first, LMDB_META_OFFSETS.transaction) > readUint48At(second, LMDB_META_OFFSETS.transaction)
+    ? first
+    : second;
 }
 
 /** Returns the page numbers of a branch page's children. */
-export function childrenOf(page: Buffer): number[] {
-  return nodesOf(page, PAGE.isBranch).map((node) => readUint48At(page, node));
+export function childPageNumbersOf(page: Buffer): number[] {
+  return nodesOf(page, LMDB_PAGE_LAYOUT.isBranch).map((node) => readUint48At(page, node));
 }
 
 /** Returns the number of records in a leaf page, and the positions of its large values. */
-export function parseLeafPage(page: Buffer): Leaf {
-  const nodes = nodesOf(page, PAGE.isLeaf);
+export function parseLeafPage(page: Buffer): LeafPageSummary {
+  const nodes = nodesOf(page, LMDB_PAGE_LAYOUT.isLeaf);
   return { records: nodes.length, values: nodes.flatMap((node) => largeValueAt(page, node) ?? []) };
 }
 
 /** Searches a branch page for the child whose key range contains `key`, and returns that child's page number. */
-export function findChild(page: Buffer, key: Buffer): number {
-  return readUint48At(page, findNode(page, PAGE.isBranch, key));
+export function findChildPageNumber(page: Buffer, key: Buffer): number {
+  return readUint48At(page, findNode(page, LMDB_PAGE_LAYOUT.isBranch, key));
 }
 
 /** Finds the key's overflow pages. Returns undefined if the leaf does not have the key, or stores its value inline. */
 export function findLargeValue(page: Buffer, key: Buffer): LargeValue | undefined {
-  const node = findNode(page, PAGE.isLeaf, key);
+  const node = findNode(page, LMDB_PAGE_LAYOUT.isLeaf, key);
   return compareWithNode(key, page, node) === 0 ? largeValueAt(page, node) : undefined;
 }
 
@@ -88,10 +98,10 @@ function endOfKey(page: Buffer, node: number): number {
 }
 
 function nodesOf(page: Buffer, kind: number): number[] {
-  if ((page.readUInt16LE(PAGE.flags) & kind) === 0) throw new RangeError("a page is of another kind");
+  if ((page.readUInt16LE(LMDB_PAGE_LAYOUT.flags) & kind) === 0) throw new RangeError("a page is of another kind");
   const nodes: number[] = [];
-  const end = PAGE.header + page.readUInt16LE(PAGE.nodes);
-  for (let at = PAGE.header; at < end; at += 2) nodes.push(PAGE.header + page.readUInt16LE(at));
+  const end = LMDB_PAGE_LAYOUT.header + page.readUInt16LE(LMDB_PAGE_LAYOUT.nodes);
+  for (let at = LMDB_PAGE_LAYOUT.header; at < end; at += 2) nodes.push(LMDB_PAGE_LAYOUT.header + page.readUInt16LE(at));
   return nodes;
 }
 

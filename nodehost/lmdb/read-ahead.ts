@@ -11,13 +11,13 @@
 import { type FileHandle, open } from "node:fs/promises";
 import { defined } from "../../shared/assert.js";
 import {
-  childrenOf,
-  DEPTH_MAX,
-  type Leaf,
-  MAGIC,
-  META,
-  newerMeta,
-  PAGE,
+  childPageNumbersOf,
+  type LeafPageSummary,
+  LMDB_MAGIC,
+  LMDB_META_OFFSETS,
+  LMDB_PAGE_LAYOUT,
+  LMDB_TREE_DEPTH_MAX,
+  newerMetaPage,
   parseLeafPage,
   readUint48At,
 } from "./pages.js";
@@ -122,15 +122,18 @@ export async function* readAheadWindows(
   try {
     const metaAt = async (position: number) => (await handle.read({ buffer: Buffer.alloc(256), position })).buffer;
     const first = await metaAt(0);
-    const pageSize = first.readUInt32LE(META.pageSize);
-    if (first.readUInt32LE(META.magic) !== MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0) return;
-    const meta = newerMeta(first, await metaAt(pageSize));
-    const [depth, leaves] = [meta.readUInt16LE(META.depth), readUint48At(meta, META.leaves)];
-    if (depth === 0 || depth > DEPTH_MAX || leaves === 0) return;
+    const pageSize = first.readUInt32LE(LMDB_META_OFFSETS.pageSize);
+    if (first.readUInt32LE(LMDB_META_OFFSETS.magic) !== LMDB_MAGIC || pageSize < 512 || READ.bytes % pageSize !== 0)
+      return;
+    const meta = newerMetaPage(first, await metaAt(pageSize));
+    const [depth, leaves] = [meta.readUInt16LE(LMDB_META_OFFSETS.depth), readUint48At(meta, LMDB_META_OFFSETS.leaves)];
+    if (depth === 0 || depth > LMDB_TREE_DEPTH_MAX || leaves === 0) return;
     const windowPages = Math.ceil(windowBytes / pageSize);
-    const windowLeaves = Math.ceil((windowPages * leaves) / (leaves + readUint48At(meta, META.valuePages)));
+    const windowLeaves = Math.ceil(
+      (windowPages * leaves) / (leaves + readUint48At(meta, LMDB_META_OFFSETS.valuePages)),
+    );
     const tree = new Tree({ handle, signal, pageSize, windowPages, windowLeaves });
-    yield* tree.below([readUint48At(meta, META.root)], depth);
+    yield* tree.below([readUint48At(meta, LMDB_META_OFFSETS.root)], depth);
   } finally {
     await handle.close();
   }
@@ -161,12 +164,12 @@ class Tree {
     const step = depth > 1 ? BRANCHES_PER_STEP : this.#file.windowLeaves;
     for (let at = 0; at < pages.length; at += step) {
       const some = pages.slice(at, at + step);
-      if (depth > 1) yield* this.below((await this.#parse(some, childrenOf)).flat(), depth - 1);
+      if (depth > 1) yield* this.below((await this.#parse(some, childPageNumbersOf)).flat(), depth - 1);
       else yield* this.#readValues(await this.#parse(some, parseLeafPage));
     }
   }
 
-  async *#readValues(leaves: readonly Leaf[]): AsyncGenerator<number> {
+  async *#readValues(leaves: readonly LeafPageSummary[]): AsyncGenerator<number> {
     const { pageSize, windowPages } = this.#file;
     const pages: number[] = [];
     let count = 0;
@@ -178,7 +181,7 @@ class Tree {
           yield count;
           count = 0;
         }
-        for (let at = 0; at * pageSize < PAGE.header + bytes; at++) pages.push(first + at);
+        for (let at = 0; at * pageSize < LMDB_PAGE_LAYOUT.header + bytes; at++) pages.push(first + at);
         count += 1;
       }
       count += records - values.length;

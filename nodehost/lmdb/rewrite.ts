@@ -43,7 +43,7 @@ export interface RewriteOptions {
 }
 
 /** The result of trying to rewrite a file that consisted mostly of free pages. */
-export interface LmdbRewrite {
+export interface LmdbRewriteResult {
   readonly fileBytes: number;
   readonly usedBytes: number;
   /** Why the file was left unchanged; undefined if it was rewritten. */
@@ -67,12 +67,12 @@ export function lmdbPageUsage(db: Db): { readonly bytes: number; readonly usedBy
 }
 
 /** Returns the size of the pages that hold records. The file can be far larger, for example after a slow backup. */
-export function usedBytesOf(db: Db): number {
+export function lmdbUsedBytesOf(db: Db): number {
   return tryPagesOf(db)?.usedBytes ?? 0;
 }
 
 /** True if a rewrite is worthwhile. `fileBytes` defaults to the total size of the file's pages. */
-export function isMostlyFree(db: Db, fileBytes?: number): boolean {
+export function hasMostlyFreePages(db: Db, fileBytes?: number): boolean {
   const pages = tryPagesOf(db);
   if (pages === undefined) return false;
   const bytes = fileBytes ?? pages.bytes;
@@ -102,7 +102,7 @@ export async function rewriteLmdb(
   directory: string,
   fileBytes: number,
   options: RewriteOptions,
-): Promise<LmdbRewrite> {
+): Promise<LmdbRewriteResult> {
   const { signal, env } = options;
   const sizes = { fileBytes, usedBytes: lmdbPageUsage(db).usedBytes };
   try {
@@ -128,7 +128,7 @@ export async function rewriteLmdb(
 async function copyRecords(
   db: Db,
   directory: string,
-  sizes: LmdbRewrite,
+  sizes: LmdbRewriteResult,
   { signal, env }: RewriteOptions,
 ): Promise<void> {
   signal?.throwIfAborted();

@@ -7,15 +7,15 @@ import { cpSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
-import { keyOf } from "../apps/kv-disk/pair-codec.js";
-import { PairTable } from "../apps/kv-disk/pair-table.js";
+import { toLmdbKey } from "../apps/kv-disk/pair-codec.js";
+import { KvDiskTable } from "../apps/kv-disk/pair-table.js";
 import { openLmdb } from "./open.js";
 import { InUseMarkerFile } from "./use-mark.js";
 
 const NEVER = new AbortController().signal;
 const LATER = { checksLater: true };
 
-function commit(table: PairTable, key: string, value = "value"): Promise<void> {
+function commit(table: KvDiskTable, key: string, value = "value"): Promise<void> {
   table.set(key, value, Buffer.from(value));
   void table.applied(table.index + 1);
   return table.flush();
@@ -23,15 +23,15 @@ function commit(table: PairTable, key: string, value = "value"): Promise<void> {
 
 async function crashed(values = ["value"]): Promise<string> {
   const [directory, image] = [await tempDir(), await tempDir()];
-  const table = await PairTable.open(directory);
+  const table = await KvDiskTable.open(directory);
   for (const [at, value] of values.entries()) await commit(table, `${at}`, value);
   cpSync(directory, image, { recursive: true });
   await table.close();
   return image;
 }
 
-async function opened(t: TestContext, directory: string): Promise<PairTable> {
-  const table = await PairTable.open(directory, LATER);
+async function opened(t: TestContext, directory: string): Promise<KvDiskTable> {
+  const table = await KvDiskTable.open(directory, LATER);
   t.after(() => table.close());
   return table;
 }
@@ -53,7 +53,7 @@ test("a second crash makes the file suspect if it happens before the check has p
 
 test("a check stays due after a commit and after a clean stop", async (t) => {
   const directory = await crashed();
-  const table = await PairTable.open(directory, LATER);
+  const table = await KvDiskTable.open(directory, LATER);
   await commit(table, "key");
   assert.equal(new InUseMarkerFile(directory).found, "suspect");
   await table.close();
@@ -63,10 +63,10 @@ test("a check stays due after a commit and after a clean stop", async (t) => {
 test("a missing record is found under writes, or before opening if the file is suspect or has no later check", async () => {
   const directory = await crashed(Array(8).fill("x".repeat(1_000_000)));
   const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
-  await db.remove(keyOf("3"));
+  await db.remove(toLmdbKey("3"));
   await db.close();
   const missing = { code: "DL_ERR_LOGDB_CORRUPT", message: /pairs are missing/ };
-  const table = await PairTable.open(directory, LATER);
+  const table = await KvDiskTable.open(directory, LATER);
   let isDone = false;
   const checked = table.check(NEVER).finally(() => {
     isDone = true;
@@ -75,7 +75,7 @@ test("a missing record is found under writes, or before opening if the file is s
     while (!isDone) await commit(table, "key");
   };
   await Promise.all([assert.rejects(checked, missing), write()]).finally(() => table.close());
-  await assert.rejects(PairTable.open(directory), missing);
+  await assert.rejects(KvDiskTable.open(directory), missing);
   writeFileSync(join(directory, "in-use"), "");
-  await assert.rejects(PairTable.open(directory, LATER), missing);
+  await assert.rejects(KvDiskTable.open(directory, LATER), missing);
 });

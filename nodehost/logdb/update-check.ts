@@ -31,10 +31,15 @@ export interface TermLookup {
  * state. A valid update is applied to `plan`. Returns the term of the entry at `compactTo`, or 0 if nothing is
  * compacted. The replay of the log needs that term.
  */
-export function checkUpdate(plan: ProjectedLogState, update: LogUpdate, log: TermLookup | undefined): Term {
-  if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", nameOf(update));
+export function checkAndProjectLogUpdate(
+  plan: ProjectedLogState,
+  update: LogUpdate,
+  log: TermLookup | undefined,
+): Term {
+  if (plan.removed) throw new OpError("DL_ERR_REPLICA_REMOVED", describeReplicaKey(update));
   if (update.remove === true) return checkRemove(plan, update);
-  if (plan.damage !== undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${nameOf(update)}: ${plan.damage}`);
+  if (plan.damage !== undefined)
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${describeReplicaKey(update)}: ${plan.damage}`);
   if (!plan.exists && update.bootstrap === undefined) throw refuse(update, "has no bootstrap record");
   plan.exists = true;
   if (update.snapshot !== undefined) checkSnapshot(plan, update, log);
@@ -109,10 +114,10 @@ function termInUpdate(update: LogUpdate, index: Index): Term | undefined {
 }
 
 /** Formats a replica for messages, for example as "replica 3 of shard 7". */
-export function nameOf(key: ReplicaKey): string {
+export function describeReplicaKey(key: ReplicaKey): string {
   return `replica ${key.replicaId} of shard ${key.shardId}`;
 }
 
 function refuse(key: ReplicaKey, what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", `${nameOf(key)} ${what}`);
+  return new OpError("DL_ERR_INVALID_ARGUMENT", `${describeReplicaKey(key)} ${what}`);
 }

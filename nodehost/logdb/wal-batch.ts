@@ -1,10 +1,10 @@
 /**
- * One append in three steps: `prepareBatch` checks and encodes the updates, `write` puts them into a frame, `apply`
+ * One append in three steps: `prepareAppend` checks and encodes the updates, `write` puts them into a frame, `apply`
  * changes the replicas in memory after the frame is durable. This module also writes checkpoint frames.
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
-import { checkUpdate, type ProjectedLogState } from "./update-check.js";
+import { checkAndProjectLogUpdate, type ProjectedLogState } from "./update-check.js";
 import { type FrameBuilder, frameLayout } from "./wal-format.js";
 import {
   type CheckpointRow,
@@ -14,31 +14,42 @@ import {
   writeCheckpointRow,
   writeUpdate,
 } from "./wal-record.js";
-import { keyText, type RemovedSet, type ReplicaTable, type Segment, type WalRange, WalReplica } from "./wal-replica.js";
+import {
+  type RemovedReplicaSet,
+  replicaMapKey,
+  type WalBlockLocation,
+  WalReplica,
+  type WalReplicaTable,
+  type WalSegment,
+} from "./wal-replica.js";
 
 /** Updates that the log writes as one frame, which is the unit of a durable write. */
-export interface Append {
+export interface PreparedAppend {
   readonly recordCount: number;
   readonly bodyBytes: number;
   /** True if the append adds entries; false if it only frees space or changes small state. */
   readonly hasBlocks: boolean;
   /** Writes all records and returns where the blocks are, in order. The replicas' logs do not change yet. */
-  write(frame: FrameBuilder, place: FramePosition): WalRange[];
+  write(frame: FrameBuilder, place: FramePosition): WalBlockLocation[];
   /** Applies the updates to the replicas in memory. Call it when the frame is durable. Returns the removed replicas. */
-  apply(ranges: readonly WalRange[]): readonly ReplicaKey[];
+  apply(ranges: readonly WalBlockLocation[]): readonly ReplicaKey[];
 }
 
 /** The replicas that the log knows: those that have data in it, and those that were removed. */
-export interface Replicas {
-  readonly table: ReplicaTable;
-  readonly removed: RemovedSet;
+export interface WalReplicaRegistry {
+  readonly table: WalReplicaTable;
+  readonly removed: RemovedReplicaSet;
 }
 
 /**
  * Validates and encodes the updates of one append. Throws an OpError if an update is refused; nothing has changed then.
  * Each call must pass a different `serial`.
  */
-export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, serial: number): Append {
+export function prepareAppend(
+  updates: readonly LogUpdate[],
+  replicas: WalReplicaRegistry,
+  serial: number,
+): PreparedAppend {
   const parts: Parts = { replicas: [], encoded: [] };
   let bodyBytes = 0;
   let hasBlocks = false;
@@ -47,11 +58,11 @@ export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, 
     let replica = replicas.table.get(update);
     if (replica === undefined) {
       created ??= new Map();
-      const key = keyText(update);
+      const key = replicaMapKey(update);
       replica = created.get(key) ?? new WalReplica(update);
       created.set(key, replica);
     }
-    const compactTerm = checkUpdate(planOf(replica, replicas, serial), update, replica.log);
+    const compactTerm = checkAndProjectLogUpdate(planOf(replica, replicas, serial), update, replica.log);
     const encoded = encodeUpdate(update, compactTerm);
     parts.replicas.push(replica);
     parts.encoded.push(encoded);
@@ -65,7 +76,7 @@ export function prepareBatch(updates: readonly LogUpdate[], replicas: Replicas, 
  * Returns the replica's `ProjectedLogState`, the scratch state against which its updates are validated. The object is
  * reset once per append and reused, which saves an allocation for each update.
  */
-function planOf(replica: WalReplica, replicas: Replicas, serial: number): ProjectedLogState {
+function planOf(replica: WalReplica, replicas: WalReplicaRegistry, serial: number): ProjectedLogState {
   const { plan } = replica;
   if (replica.planSerial === serial) return plan;
   replica.planSerial = serial;
@@ -81,7 +92,7 @@ function planOf(replica: WalReplica, replicas: Replicas, serial: number): Projec
 /** Where a frame (one write of the log) is placed: its sequence number, its segment file and its offset. */
 export interface FramePosition {
   readonly sequence: number;
-  readonly segment: Segment;
+  readonly segment: WalSegment;
   /** Offset of the frame in the segment. */
   readonly offset: number;
 }
@@ -93,13 +104,13 @@ interface Parts {
 }
 
 /** The updates of one `append`. */
-class Batch implements Append {
+class Batch implements PreparedAppend {
   readonly bodyBytes: number;
   readonly hasBlocks: boolean;
   readonly #parts: Parts;
-  readonly #replicas: Replicas;
+  readonly #replicas: WalReplicaRegistry;
 
-  constructor(parts: Parts, replicas: Replicas, size: Pick<Append, "bodyBytes" | "hasBlocks">) {
+  constructor(parts: Parts, replicas: WalReplicaRegistry, size: Pick<PreparedAppend, "bodyBytes" | "hasBlocks">) {
     this.#parts = parts;
     this.#replicas = replicas;
     this.bodyBytes = size.bodyBytes;
@@ -110,18 +121,18 @@ class Batch implements Append {
     return this.#parts.encoded.length;
   }
 
-  write(frame: FrameBuilder, place: FramePosition): WalRange[] {
+  write(frame: FrameBuilder, place: FramePosition): WalBlockLocation[] {
     return writeParts(frame, this.#parts, place);
   }
 
-  apply(ranges: readonly WalRange[]): readonly ReplicaKey[] {
+  apply(ranges: readonly WalBlockLocation[]): readonly ReplicaKey[] {
     return applyParts(this.#parts, ranges, this.#replicas);
   }
 }
 
-function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: FramePosition): WalRange[] {
+function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: FramePosition): WalBlockLocation[] {
   const { sequence, segment, offset } = place;
-  const ranges: WalRange[] = [];
+  const ranges: WalBlockLocation[] = [];
   const placed = ({ first, last, term, bytes }: EntryBlock, at: number): void => {
     ranges.push({ first, last, term, segment, offset: offset + at, length: bytes.length });
   };
@@ -138,7 +149,11 @@ function writeParts(frame: FrameBuilder, { replicas, encoded }: Parts, place: Fr
   return ranges;
 }
 
-function applyParts(parts: Parts, ranges: readonly WalRange[], replicas: Replicas): readonly ReplicaKey[] {
+function applyParts(
+  parts: Parts,
+  ranges: readonly WalBlockLocation[],
+  replicas: WalReplicaRegistry,
+): readonly ReplicaKey[] {
   let removed: ReplicaKey[] | undefined;
   let next = 0;
   for (let i = 0; i < parts.encoded.length; i++) {
@@ -163,7 +178,7 @@ function applyParts(parts: Parts, ranges: readonly WalRange[], replicas: Replica
       if (reset) replica.log.reset(meta.index, meta.term);
     }
     const count = update.blocks === undefined ? 0 : update.blocks.length;
-    for (const end = next + count; next < end; next++) replica.addRange(ranges[next] as WalRange);
+    for (const end = next + count; next < end; next++) replica.addRange(ranges[next] as WalBlockLocation);
     if (update.hardState !== undefined) replica.hardState = update.hardState;
     if (update.compactTo !== undefined) replica.log.compact(update.compactTo, encoded.compactTerm);
     if (update.fence !== undefined) replica.fence = update.fence;
@@ -172,14 +187,14 @@ function applyParts(parts: Parts, ranges: readonly WalRange[], replicas: Replica
 }
 
 /** Current state of all replicas, and the size of a checkpoint frame that holds this state. */
-export interface Checkpoint {
+export interface PreparedCheckpoint {
   readonly rows: readonly { readonly replica: WalReplica; readonly row: CheckpointRow; readonly bytes: number }[];
   readonly bodyBytes: number;
   readonly totalBytes: number;
 }
 
 /** Collects the current state of all replicas for a checkpoint frame, and computes that frame's size. */
-export function measureCheckpoint(table: ReplicaTable): Checkpoint {
+export function prepareCheckpoint(table: WalReplicaTable): PreparedCheckpoint {
   const rows: { replica: WalReplica; row: CheckpointRow; bytes: number }[] = [];
   let bodyBytes = 0;
   for (const replica of table.values()) {
@@ -192,7 +207,7 @@ export function measureCheckpoint(table: ReplicaTable): Checkpoint {
 }
 
 /** Begins a frame in the builder, and fills it with the checkpoint's record of each replica. */
-export function writeCheckpoint(frame: FrameBuilder, checkpoint: Checkpoint): void {
+export function writeCheckpoint(frame: FrameBuilder, checkpoint: PreparedCheckpoint): void {
   frame.begin(checkpoint.rows.length, checkpoint.bodyBytes);
   for (const { replica, row, bytes } of checkpoint.rows) {
     frame.record(replica, replica.lastSequence, bytes);

@@ -8,13 +8,13 @@ import { test } from "node:test";
 import { Machine } from "../../test/kit/logdb/log-machine.js";
 import { volume } from "../../test/kit/volume.js";
 import {
-  BOOTSTRAP,
+  dumpLogDb,
   hardStateOf,
   LogModel,
-  logText,
+  LogUpdateGenerator,
   makeBlock,
+  SAMPLE_BOOTSTRAP_RECORD,
   seededRandomFunction,
-  Workload,
 } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
@@ -31,7 +31,7 @@ interface Run {
 async function run(machine: Machine, seed: number, steps: number): Promise<Run> {
   const random = seededRandomFunction(seed);
   const model = new LogModel();
-  const workload = new Workload(random, model, 3000);
+  const workload = new LogUpdateGenerator(random, model, 3000);
   const result: Run = { texts: [model.text()], acknowledged: 0, segments: 0, movedBytes: 0 };
   const work = async () => {
     const db = await machine.open();
@@ -58,7 +58,7 @@ function quietShard(): LogUpdate[] {
   const truncated = makeBlock(9, 5, 2, { count: 3 });
   const key = { shardId: 9, replicaId: 1 };
   return [
-    { ...key, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 2) },
+    { ...key, bootstrap: SAMPLE_BOOTSTRAP_RECORD, blocks, hardState: hardStateOf(1, 2) },
     { ...key, blocks: [truncated.clip(5, 6)], hardState: hardStateOf(2, 2) },
   ];
 }
@@ -95,7 +95,7 @@ test("P08, P45: crash at every operation of a run: a prefix with all acknowledge
       const random = seededRandomFunction(seed * 1000 + stop);
       machine.crash(random);
       const db = await reopen(machine, random);
-      const found = texts.indexOf(await logText(db), acknowledged);
+      const found = texts.indexOf(await dumpLogDb(db), acknowledged);
       const where = `seed ${seed}, stopped at ${stop}, ${acknowledged} acknowledged`;
       assert.ok(found >= acknowledged && found < texts.length, `${where}: found state ${found}`);
       assert.equal(db.recovery().incomplete, undefined, where);
@@ -111,10 +111,10 @@ test("P08, P45: crash at every operation of a run: a prefix with all acknowledge
 async function continueOn(db: WalLogDb, machine: Machine, where: string): Promise<void> {
   const keys = db.list().present;
   await db.append(keys.map((key) => ({ ...key, hardState: { term: 99, vote: 1, commit: db.state(key)?.last ?? 0 } })));
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   await db.close();
   const again = await machine.open();
-  assert.equal(await logText(again), text, where);
+  assert.equal(await dumpLogDb(again), text, where);
   await again.close();
 }
 
@@ -123,10 +123,10 @@ test("P45: repeated crashes never lose acknowledged entries", async () => {
     const machine = new Machine();
     const random = seededRandomFunction(seed * 77);
     const model = new LogModel();
-    const workload = new Workload(random, model, 3000);
+    const workload = new LogUpdateGenerator(random, model, 3000);
     for (let life = 0; life < 12; life++) {
       const db = await reopen(machine, random);
-      assert.equal(await logText(db), model.text(), `seed ${seed}, life ${life}`);
+      assert.equal(await dumpLogDb(db), model.text(), `seed ${seed}, life ${life}`);
       for (let step = 0; step < 15; step++) {
         const updates = life + step === 0 ? quietShard() : workload.next();
         model.apply(updates);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, C, damages, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { hardStateOf, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, makeSnapshotMeta, runPendingCallbacks } from "../testkit/logdb/support.js";
 import { FrameKind, frameLayout, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { segmentFileName } from "./wal-segments.js";
 
@@ -84,12 +84,12 @@ test("P48: a seal makes damage of the last frame detectable", async () => {
     const { db, last } = await sixFrames(host);
     if (how === "idle") {
       host.clock.advance(9);
-      await settle();
+      await runPendingCallbacks();
       assert.equal(db.durableSequence(), last);
       host.clock.advance(2);
-      await settle();
+      await runPendingCallbacks();
       host.clock.advance(1000);
-      await settle();
+      await runPendingCallbacks();
     } else await db.close();
     assert.equal(db.durableSequence(), last + 1, "sealed once");
     host.kill();
@@ -105,10 +105,10 @@ test("P48: an idle log seals its last frame, wherever in the segment it ends", a
     await db.append([entry(A, index, 6000 + index * 10)]);
     // Several times, because the log also moves live entries of old segments, with appends of its own.
     for (let i = 0; i < 10; i++) {
-      await settle();
+      await runPendingCallbacks();
       host.clock.advance(11);
     }
-    await settle();
+    await runPendingCallbacks();
     assert.equal((await host.frames()).at(-1)?.header.kind, FrameKind.Seal, `after entry ${index}`);
   }
   assert.ok((host.used().at(-1)?.id ?? 0) >= 3);
@@ -120,7 +120,7 @@ test("P48: a last frame without a seal after a crash gets one after the next sta
   host.kill();
   await host.open();
   host.clock.advance(11);
-  await settle();
+  await runPendingCallbacks();
   host.kill();
   await host.damage(last, ["head", "body", "trailer"]);
   const db = await host.open();
@@ -160,7 +160,7 @@ test("damage in an old segment does not affect a replica that has only later dat
   // Fill a segment with entries of A, then compact B, so that it does not need the older segment.
   for (let i = 3; i <= 7; i++) await db.append([entry(A, i, 8000)]);
   assert.equal(host.used().length >= 2, true);
-  const meta = makeSnapshot(B.shardId, 2, 1);
+  const meta = makeSnapshotMeta(B.shardId, 2, 1);
   await db.append([{ ...B, hardState: hardStateOf(1, 2), snapshot: { meta, reset: false }, compactTo: 2 }]);
   await db.append([entry(B, 3)]);
   host.kill();
@@ -219,7 +219,7 @@ test("P48: power loss while a log with losses is opened: the next start still kn
       // The next segment is listed before it is used, so all frames are still in the first one.
       for (let i = 3; host.used().length < 2; i++) {
         await db.append([entry(A, i, 8000)]);
-        await settle();
+        await runPendingCallbacks();
       }
       host.kill();
       host.disk.lose(`/wal/${segmentFileName(host.used()[0]?.id ?? 0)}`);

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
 import { A, B, C, create, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { hardStateOf, logText, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { dumpLogDb, hardStateOf, makeSnapshotMeta, runPendingCallbacks } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 import { zeroFillStepBytes } from "./wal-segments.js";
@@ -15,12 +15,12 @@ import { zeroFillStepBytes } from "./wal-segments.js";
 const MIB = 1024 * 1024;
 
 function compacted(key: ReplicaKey, index: number) {
-  const snapshot = { meta: makeSnapshot(key.shardId, index, 1), reset: false };
+  const snapshot = { meta: makeSnapshotMeta(key.shardId, index, 1), reset: false };
   return { ...key, hardState: hardStateOf(1, index), snapshot, compactTo: index };
 }
 
 async function settled(): Promise<void> {
-  for (let i = 0; i < 50; i++) await settle();
+  for (let i = 0; i < 50; i++) await runPendingCallbacks();
 }
 
 /** Appends entries of A until the log has this number of segments. Resolves to the last index. */
@@ -86,9 +86,9 @@ test("a full checkpoint store refuses appends before anything is written, and th
   host.checkpoints.fault = undefined;
   host.clock.advance(1_001);
   index = await fill(db, index + 1, 4);
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   host.kill();
-  assert.equal(await logText(await host.open()), text);
+  assert.equal(await dumpLogDb(await host.open()), text);
 });
 
 test("a checkpoint store that is full when segments are released keeps them, and forgets no removal", async () => {
@@ -115,13 +115,13 @@ test("a log closes properly with a full checkpoint store", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
   await db.append([{ ...B, remove: true }]);
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   host.checkpoints.fault = () => "full";
   await db.close();
   assert.deepEqual(host.fatal, []);
   host.checkpoints.fault = undefined;
   const again = await host.open();
-  assert.equal(await logText(again), text);
+  assert.equal(await dumpLogDb(again), text);
   assert.deepEqual(again.list().removed, [B]);
 });
 
@@ -142,9 +142,9 @@ test("disk space without live data is returned on request, and the log continues
   assert.ok(db.metrics().diskBytes < before.reported);
   await db.returnDisk();
   await fill(db, index + 1, segments + 2);
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   host.kill();
-  assert.equal(await logText(await host.open()), text);
+  assert.equal(await dumpLogDb(await host.open()), text);
 });
 
 test("zeros are written twice as fast as the log fills its segment, in steps of 1 MiB while that suffices", () => {
@@ -235,10 +235,10 @@ test("data read by a start is made durable first: a power loss afterwards loses 
     db.append([entry(A, 3)]).catch(() => undefined);
     await host.disk.whenStopped();
     host.disk.kill();
-    const found = await logText(await host.open());
+    const found = await dumpLogDb(await host.open());
     host.kill(seed);
     const again = await host.open();
     assert.equal(again.state(A)?.last, 3, `seed ${seed}`);
-    assert.equal(await logText(again), found);
+    assert.equal(await dumpLogDb(again), found);
   }
 });

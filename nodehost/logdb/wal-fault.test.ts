@@ -5,22 +5,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FatalStorageError } from "../../shared/errors.js";
-import { readWhole } from "../../shared/files/port.js";
+import { readWholeFile } from "../../shared/files/port.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
 import {
+  dumpLogDb,
   hardStateOf,
-  logText,
   makeBlock,
-  makeSnapshot,
+  makeSnapshotMeta,
+  runPendingCallbacks,
   seededRandomFunction,
-  settle,
 } from "../testkit/logdb/support.js";
 
 test("P45: a write error stops the log permanently; acknowledged entries are found again", async () => {
   const host = new Host();
   const { db } = await sixFrames(host);
-  const before = await logText(db);
+  const before = await dumpLogDb(db);
   host.disk.fault = ({ kind }) => (kind === "write" ? "EIO" : undefined);
   const failed = [db.append([entry(A, 3)]), db.append([entry(B, 3)])];
   const errors = (await Promise.allSettled(failed)).map((r) => (r.status === "rejected" ? r.reason : undefined));
@@ -32,7 +32,7 @@ test("P45: a write error stops the log permanently; acknowledged entries are fou
   await db.close();
   assert.equal(host.fatal.length, 1);
   host.kill();
-  assert.equal(await logText(await host.open()), before);
+  assert.equal(await dumpLogDb(await host.open()), before);
 });
 
 test("P45: a write that does not settle in time stops the log; its late end changes nothing", async () => {
@@ -64,7 +64,7 @@ test("P45: a checkpoint commit that fails or hangs stops the log", async () => {
       const append = db.append([entry(A, index, 8000)]).catch((reason: unknown) => {
         error = reason;
       });
-      await settle();
+      await runPendingCallbacks();
       host.clock.advance(20_001);
       await append;
       index += 1;
@@ -81,7 +81,7 @@ test("a write that hangs while opening rejects open", async () => {
   await db.close();
   host.disk.fault = ({ kind }) => (kind === "write" ? "stuck" : undefined);
   const opening = assert.rejects(host.open(), { code: "DL_ERR_STORAGE_FAILED" });
-  for (let i = 0; i < 20; i++) await settle();
+  for (let i = 0; i < 20; i++) await runPendingCallbacks();
   host.clock.advance(20_001);
   await opening;
 });
@@ -100,7 +100,7 @@ test("each failing operation, and each hanging change, makes open reject with a 
         () => undefined,
         (error: unknown) => error,
       );
-      await settle();
+      await runPendingCallbacks();
       host.clock.advance(20_000);
       const error = await opening;
       if (!met) break;
@@ -131,18 +131,18 @@ test("a full disk refuses appends before anything is written, and the log resume
   // Appends that only free space still fit. Then the oldest segment is reused on the same full disk.
   const room = [A, B, C].map((key) => {
     const to = db.state(key)?.last ?? 0;
-    const meta = makeSnapshot(key.shardId, to, 1);
+    const meta = makeSnapshotMeta(key.shardId, to, 1);
     return { ...key, hardState: hardStateOf(1, to), snapshot: { meta, reset: false }, compactTo: to };
   });
   await db.append(room);
   host.clock.advance(1001);
-  for (let i = 0; i < 10; i++) await settle();
+  for (let i = 0; i < 10; i++) await runPendingCallbacks();
   await db.append([entry(A, index, 8000)]);
   assert.equal(db.state(A)?.last, index);
   assert.deepEqual(host.fatal, []);
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   host.kill();
-  assert.equal(await logText(await host.open()), text);
+  assert.equal(await dumpLogDb(await host.open()), text);
 });
 
 test("P45: a cleanup that hangs on a full disk stops the log", async () => {
@@ -153,10 +153,10 @@ test("P45: a cleanup that hangs on a full disk stops the log", async () => {
   for (let index = 3; index < 30; index++) {
     db.append([entry(A, index, 8000)]).catch((error: unknown) => refused.push(error));
   }
-  for (let i = 0; i < 100; i++) await settle();
+  for (let i = 0; i < 100; i++) await runPendingCallbacks();
   assert.deepEqual(refused, []);
   host.clock.advance(20_001);
-  await settle();
+  await runPendingCallbacks();
   assert.equal(host.fatal.length, 1);
   assert.ok(refused.length > 0 && refused.every((error) => error === host.fatal[0]));
 });
@@ -172,14 +172,14 @@ test("segments are reused under a new generation, and old bytes are never parsed
       for (const key of [B, C]) await db.append([{ ...key, remove: true }]);
       removed = true;
     }
-    const meta = makeSnapshot(A.shardId, i - 2, 1);
+    const meta = makeSnapshotMeta(A.shardId, i - 2, 1);
     await db.append([{ ...A, hardState: hardStateOf(1, i - 2), snapshot: { meta, reset: false }, compactTo: i - 2 }]);
-    for (let k = 0; k < 3; k++) await settle();
+    for (let k = 0; k < 3; k++) await runPendingCallbacks();
     generations = Math.max(generations, ...host.used().map(({ generation }) => generation));
     if (i % 7 === 0) {
       const random = seededRandomFunction(i);
       const copy = await snapshotOf(host, random);
-      assert.equal(copy, await logText(db), `after entry ${i}`);
+      assert.equal(copy, await dumpLogDb(db), `after entry ${i}`);
     }
   }
   assert.ok(removed && generations >= 2, `generation ${generations}`);
@@ -197,13 +197,13 @@ async function snapshotOf(host: Host, random: () => number): Promise<string> {
   await other.disk.makeDirectory("/wal");
   for (const name of await host.disk.list("/wal")) {
     const handle = await other.disk.open(`/wal/${name}`, { create: true, durable: true });
-    await handle.write(await readWhole(host.disk, `/wal/${name}`), 0);
+    await handle.write(await readWholeFile(host.disk, `/wal/${name}`), 0);
   }
   await other.disk.syncDirectory("/wal");
   const store = await other.checkpoints.factory("");
   await store.commit([...host.checkpoints.rows].map(([key, value]) => ({ key, value })));
   other.disk.crash(random);
-  return logText(await other.open());
+  return dumpLogDb(await other.open());
 }
 
 test("pinning names the replicas that hold the oldest segment", async () => {
@@ -212,7 +212,7 @@ test("pinning names the replicas that hold the oldest segment", async () => {
   assert.deepEqual(db.pinning(), []);
   for (let i = 3; i <= 12; i++) await db.append([entry(A, i, 8000)]);
   assert.deepEqual(db.pinning(), [A, B, C]);
-  const meta = makeSnapshot(A.shardId, 11, 1);
+  const meta = makeSnapshotMeta(A.shardId, 11, 1);
   await db.append([{ ...A, hardState: hardStateOf(1, 11), snapshot: { meta, reset: false }, compactTo: 11 }]);
   assert.deepEqual(db.pinning(), [B, C]);
   assert.ok(db.metrics().durableWrites > db.metrics().appends);
@@ -223,9 +223,9 @@ test("a frame larger than a segment gets a segment of its own size", async () =>
   const { db } = await sixFrames(host);
   await db.append([{ ...A, blocks: [makeBlock(1, 3, 1, { count: 20, bytes: 10_000 })], hardState: hardStateOf(1, 2) }]);
   await db.append([entry(B, 3)]);
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   host.kill();
   const again = await host.open();
-  assert.equal(await logText(again), text);
+  assert.equal(await dumpLogDb(again), text);
   assert.ok(host.used().some(({ length }) => length > 200_000));
 });

@@ -2,20 +2,20 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, Host } from "../../test/kit/logdb/log-host.js";
-import { BOOTSTRAP, hardStateOf, makeBlock } from "../testkit/logdb/support.js";
+import { hardStateOf, makeBlock, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 
 /** Appends entry `index` of B, large enough that a few fill a segment, and compacts everything before it. */
 function big(index: number): LogUpdate {
   const block = makeBlock(B.shardId, index, 1, { bytes: 40_000 });
   const update = { ...B, blocks: [block], hardState: hardStateOf(1, index) };
-  return index === 1 ? { ...update, bootstrap: BOOTSTRAP } : { ...update, compactTo: index - 1 };
+  return index === 1 ? { ...update, bootstrap: SAMPLE_BOOTSTRAP_RECORD } : { ...update, compactTo: index - 1 };
 }
 
 test("checkpoints preserve a fence when its segment is reused", async () => {
   const host = new Host();
   let db = await host.open();
-  await db.append([{ ...A, bootstrap: BOOTSTRAP, hardState: hardStateOf(1, 0) }]);
+  await db.append([{ ...A, bootstrap: SAMPLE_BOOTSTRAP_RECORD, hardState: hardStateOf(1, 0) }]);
   await db.append([{ ...A, fence: "superseded" }]);
   const before = host.used()[0];
   for (let index = 1; index <= 20; index++) await db.append([big(index)]);

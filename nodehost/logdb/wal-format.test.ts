@@ -4,11 +4,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { BOOTSTRAP, hardStateOf, makeBlock, makeSnapshot } from "../testkit/logdb/support.js";
-import { FrameBuilder, FrameKind, FrameParser, segmentSeed, WAL_BLOCK_BYTES } from "./wal-format.js";
-import { decodeBootstrap, decodeSnapshot, decodeUpdate, encodeUpdate, writeUpdate } from "./wal-record.js";
+import { hardStateOf, makeBlock, makeSnapshotMeta, SAMPLE_BOOTSTRAP_RECORD } from "../testkit/logdb/support.js";
+import { FrameBuilder, FrameKind, FrameParser, segmentChecksumSeed, WAL_BLOCK_BYTES } from "./wal-format.js";
+import { decodeBootstrap, decodeSnapshotMeta, decodeUpdate, encodeUpdate, writeUpdate } from "./wal-record.js";
 
-const SEGMENT = { id: 3, generation: 2, seed: segmentSeed(crc32, "set-1", 3, 2) };
+const SEGMENT = { id: 3, generation: 2, seed: segmentChecksumSeed(crc32, "set-1", 3, 2) };
 
 function goldenFrame(): Uint8Array {
   const block = makeBlock(7, 21, 4, { count: 2 });
@@ -81,9 +81,9 @@ test("a frame parses at its own position, and its record is unchanged", () => {
 test("bytes of another data set, segment, generation or position are never parsed", () => {
   const bytes = segmentWith(goldenFrame());
   const others = [
-    { ...SEGMENT, seed: segmentSeed(crc32, "set-2", 3, 2) },
-    { id: 4, generation: 2, seed: segmentSeed(crc32, "set-1", 4, 2) },
-    { id: 3, generation: 3, seed: segmentSeed(crc32, "set-1", 3, 3) },
+    { ...SEGMENT, seed: segmentChecksumSeed(crc32, "set-2", 3, 2) },
+    { id: 4, generation: 2, seed: segmentChecksumSeed(crc32, "set-1", 4, 2) },
+    { id: 3, generation: 3, seed: segmentChecksumSeed(crc32, "set-1", 3, 3) },
   ];
   for (const other of others) {
     const parser = new FrameParser(bytes, other, crc32);
@@ -111,10 +111,13 @@ test("every changed byte of a frame is detected", () => {
 });
 
 test("bootstrap and snapshot records survive encoding and decoding", () => {
-  const meta = makeSnapshot(7, 20, 3);
-  const encoded = encodeUpdate({ shardId: 7, replicaId: 9, bootstrap: BOOTSTRAP, snapshot: { meta, reset: true } }, 0);
-  assert.deepEqual(decodeBootstrap(encoded.bootstrap), BOOTSTRAP);
-  assert.deepEqual(decodeSnapshot(encoded.snapshot), meta);
+  const meta = makeSnapshotMeta(7, 20, 3);
+  const encoded = encodeUpdate(
+    { shardId: 7, replicaId: 9, bootstrap: SAMPLE_BOOTSTRAP_RECORD, snapshot: { meta, reset: true } },
+    0,
+  );
+  assert.deepEqual(decodeBootstrap(encoded.bootstrap), SAMPLE_BOOTSTRAP_RECORD);
+  assert.deepEqual(decodeSnapshotMeta(encoded.snapshot), meta);
   const frame = new FrameBuilder(crc32);
   frame.begin(1, encoded.bytes);
   const begin = frame.at;

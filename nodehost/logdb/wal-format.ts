@@ -31,21 +31,21 @@ export type FrameKind = (typeof FrameKind)[keyof typeof FrameKind];
  * A frame has two copies of its header. `Head` is the copy at the frame's start, and `Trailer` is the copy in its
  * trailer.
  */
-export const FramePart = { Head: 0, Trailer: 1 } as const;
-export type FramePart = (typeof FramePart)[keyof typeof FramePart];
+export const FrameHeaderCopy = { Head: 0, Trailer: 1 } as const;
+export type FrameHeaderCopy = (typeof FrameHeaderCopy)[keyof typeof FrameHeaderCopy];
 
 /** Identifies one use of a segment file, which may be reused. Frames from an earlier use are never accepted. */
 export interface SegmentIdentity {
   readonly id: number;
   readonly generation: number;
-  /** The initial value for the header checksums; see `segmentSeed`. */
+  /** The initial value for the header checksums; see `segmentChecksumSeed`. */
   readonly seed: number;
 }
 
 /** The decoded header of a frame, which is one write of the write-ahead log. */
 export interface FrameHeader {
   readonly kind: FrameKind;
-  readonly part: FramePart;
+  readonly part: FrameHeaderCopy;
   readonly sequence: number;
   /** Position of the frame's first block in the segment. */
   readonly startBlock: number;
@@ -73,7 +73,7 @@ export interface TocEntry extends ReplicaKey {
  * identifies one use of the file. Each use gets its own seed, so that headers left over from an earlier use fail their
  * checksum.
  */
-export function segmentSeed(crc32: Crc32, dataSetId: DataSetId, id: number, generation: number): number {
+export function segmentChecksumSeed(crc32: Crc32, dataSetId: DataSetId, id: number, generation: number): number {
   return crc32(new TextEncoder().encode(`drumline-wal/${dataSetId}/${id}/${generation}`));
 }
 
@@ -124,7 +124,7 @@ export class FrameBuilder {
     this.#crc32 = crc32;
     this.#keepBytesMax = keepBytesMax;
     this.bytes = Buffer.alloc(64 * 1024);
-    this.view = viewOf(this.bytes);
+    this.view = dataViewOf(this.bytes);
   }
 
   begin(recordCount: number, bodyBytes: number): void {
@@ -132,7 +132,7 @@ export class FrameBuilder {
     const { totalBytes } = this.#layout;
     if (totalBytes > this.bytes.length || this.bytes.length > Math.max(this.#keepBytesMax, totalBytes)) {
       this.bytes = Buffer.allocUnsafeSlow(Math.max(totalBytes, Math.min(this.bytes.length * 2, this.#keepBytesMax)));
-      this.view = viewOf(this.bytes);
+      this.view = dataViewOf(this.bytes);
     }
     this.#recordCount = recordCount;
     this.#tocAt = FRAME_HEADER_BYTES;
@@ -174,7 +174,7 @@ export class FrameBuilder {
     bytes.fill(0, trailerOffset + bodyOffset, totalBytes);
     const header = {
       kind: place.kind,
-      part: FramePart.Head as FramePart,
+      part: FrameHeaderCopy.Head as FrameHeaderCopy,
       sequence: place.sequence,
       startBlock: place.startBlock,
       frameBlocks: totalBytes / WAL_BLOCK_BYTES,
@@ -185,7 +185,7 @@ export class FrameBuilder {
     };
     this.#header(0, header, place.segment);
     bytes.copyWithin(trailerOffset + FRAME_HEADER_BYTES, FRAME_HEADER_BYTES, bodyOffset);
-    header.part = FramePart.Trailer;
+    header.part = FrameHeaderCopy.Trailer;
     this.#header(trailerOffset, header, place.segment);
     return bytes.subarray(0, totalBytes);
   }
@@ -217,17 +217,17 @@ function writeHeader(view: DataView, at: number, header: FrameHeader, segment: S
  * `bytes` is the beginning of a file. Returns true if that file was written as segment `owner.id` of the data set
  * `owner.dataSetId`.
  */
-export function startsWithFrame(
+export function isStartOfSegment(
   bytes: Uint8Array,
   owner: { readonly dataSetId: DataSetId; readonly id: number },
   crc32: Crc32,
 ): boolean {
-  const view = viewOf(bytes);
+  const view = dataViewOf(bytes);
   // The checksum's seed depends on the segment's generation, so the generation must be read from the header before the
   // header is verified. The generation is a u64 at offset 32, and its upper half is always 0.
   if (bytes.length < FRAME_HEADER_BYTES || view.getUint32(4, true) !== MAGIC || view.getUint32(36, true) > 0)
     return false;
-  const seed = segmentSeed(crc32, owner.dataSetId, owner.id, view.getUint32(32, true));
+  const seed = segmentChecksumSeed(crc32, owner.dataSetId, owner.id, view.getUint32(32, true));
   return view.getUint32(0, true) === crc32(bytes.subarray(4, FRAME_HEADER_BYTES), seed);
 }
 
@@ -240,7 +240,7 @@ export class FrameParser {
 
   constructor(bytes: Uint8Array, segment: SegmentIdentity, crc32: Crc32) {
     this.#bytes = bytes;
-    this.#view = viewOf(bytes);
+    this.#view = dataViewOf(bytes);
     this.#segment = segment;
     this.#crc32 = crc32;
   }
@@ -262,7 +262,7 @@ export class FrameParser {
     const part = view.getUint8(at + 10);
     const header: FrameHeader = {
       kind: kind as FrameKind,
-      part: part as FramePart,
+      part: part as FrameHeaderCopy,
       sequence: getU64(view, at + 16),
       startBlock: view.getUint32(at + 60, true),
       frameBlocks: view.getUint32(at + 40, true),
@@ -274,7 +274,8 @@ export class FrameParser {
     const known = view.getUint8(at + 8) === WAL_FORMAT_VERSION && kind >= 1 && kind <= 3 && part <= 1;
     const own = getU64(view, at + 24) === this.#segment.id && getU64(view, at + 32) === this.#segment.generation;
     const layout = frameLayout(header.recordCount, header.bodyBytes);
-    const expectedBlock = header.startBlock + (part === FramePart.Head ? 0 : layout.trailerOffset / WAL_BLOCK_BYTES);
+    const expectedBlock =
+      header.startBlock + (part === FrameHeaderCopy.Head ? 0 : layout.trailerOffset / WAL_BLOCK_BYTES);
     const placed = view.getUint32(at + 12, true) === block && expectedBlock === block;
     const whole =
       layout.totalBytes === header.frameBlocks * WAL_BLOCK_BYTES &&
@@ -321,11 +322,14 @@ export class FrameParser {
     const layout = frameLayout(header.recordCount, header.bodyBytes);
     const start = header.startBlock * WAL_BLOCK_BYTES;
     const frame = new Uint8Array(layout.totalBytes);
-    const view = viewOf(frame);
+    const view = dataViewOf(frame);
     frame.set(this.#bytes.subarray(start, start + layout.bodyOffset + header.bodyBytes));
     const toc = this.#tocAt(start, header) === undefined ? layout.trailerOffset : 0;
     const tocBytes = this.#bytes.slice(start + toc + FRAME_HEADER_BYTES, start + toc + layout.bodyOffset);
-    for (const [at, part] of [[0, FramePart.Head] as const, [layout.trailerOffset, FramePart.Trailer] as const]) {
+    for (const [at, part] of [
+      [0, FrameHeaderCopy.Head] as const,
+      [layout.trailerOffset, FrameHeaderCopy.Trailer] as const,
+    ]) {
       writeHeader(view, at, { ...header, part }, this.#segment);
       view.setUint32(at, this.#crc32(frame.subarray(at + 4, at + FRAME_HEADER_BYTES), this.#segment.seed), true);
       frame.set(tocBytes, at + FRAME_HEADER_BYTES);
@@ -335,6 +339,6 @@ export class FrameParser {
 }
 
 /** Returns a `DataView` of exactly these bytes, without copying them. */
-export function viewOf(bytes: Uint8Array): DataView {
+export function dataViewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

@@ -9,20 +9,20 @@ import type { Files } from "../../shared/files/port.js";
 import type { CheckpointStoreFactory } from "./checkpoint-store.js";
 import type { RecoveredReplica, ReplicaKey } from "./port.js";
 import { type GoodFrame, WalReplay } from "./wal-merge.js";
-import { RemovedSet } from "./wal-replica.js";
+import { RemovedReplicaSet } from "./wal-replica.js";
 import {
   FORMAT_ROW,
-  INCOMPLETE_ROW,
+  LOST_RECORDS_ROW,
   MIN_DURABLE_SEQUENCE_ROW,
   parseRemovedReplicaRowKey,
   readFormatRow,
   readNumberRow,
 } from "./wal-rows.js";
 import { WalScanner } from "./wal-scan.js";
-import { decodeSegmentList, describeSegment, SEGMENTS_ROW, segmentFileName } from "./wal-segments.js";
+import { decodeSegmentList, SEGMENTS_ROW, segmentFileName, segmentFromRecord } from "./wal-segments.js";
 
 /** The options of `inspectWal`: where the log is, and how to read it. */
-export interface InspectOptions {
+export interface InspectWalOptions {
   readonly files: Files;
   readonly walDir: string;
   readonly dataDir: string;
@@ -89,7 +89,7 @@ class CountingMerge extends WalReplay {
  * Inspects the log of a stopped host without changing it. Rejects with DL_ERR_LOGDB_CORRUPT if the checkpoint store
  * cannot be read, and with DL_ERR_DATA_LOST if there is no log.
  */
-export async function inspectWal(options: InspectOptions): Promise<InspectedLog> {
+export async function inspectWal(options: InspectWalOptions): Promise<InspectedLog> {
   const rows = await readRows(options);
   try {
     return await inspectRows(options, rows);
@@ -99,7 +99,11 @@ export async function inspectWal(options: InspectOptions): Promise<InspectedLog>
   }
 }
 
-async function readRows({ files, dataDir, checkpointStore }: InspectOptions): Promise<ReadonlyMap<string, Uint8Array>> {
+async function readRows({
+  files,
+  dataDir,
+  checkpointStore,
+}: InspectWalOptions): Promise<ReadonlyMap<string, Uint8Array>> {
   const directory = `${dataDir}/checkpoint`;
   if (!(await files.exists(directory))) throw new OpError("DL_ERR_DATA_LOST", `${directory} is not there`);
   const store = await checkpointStore(directory);
@@ -110,20 +114,22 @@ async function readRows({ files, dataDir, checkpointStore }: InspectOptions): Pr
   }
 }
 
-async function inspectRows(options: InspectOptions, rows: ReadonlyMap<string, Uint8Array>): Promise<InspectedLog> {
+async function inspectRows(options: InspectWalOptions, rows: ReadonlyMap<string, Uint8Array>): Promise<InspectedLog> {
   const format = rows.get(FORMAT_ROW);
   if (format === undefined) throw new OpError("DL_ERR_DATA_LOST", `${options.dataDir} holds no log`);
   const { version, dataSetId } = readFormatRow(format);
   const listRow = rows.get(SEGMENTS_ROW);
   const list = listRow === undefined ? { used: [], spares: [] } : decodeSegmentList(listRow);
-  const removed = new RemovedSet();
+  const removed = new RemovedReplicaSet();
   for (const key of [...rows.keys()].map(parseRemovedReplicaRowKey)) if (key !== undefined) removed.add(key);
   const merge = new CountingMerge(removed);
   const scan = new WalScanner(merge, options.crc32);
-  const segments: { readonly segment: ReturnType<typeof describeSegment>; readonly foundBytes: number | undefined }[] =
-    [];
+  const segments: {
+    readonly segment: ReturnType<typeof segmentFromRecord>;
+    readonly foundBytes: number | undefined;
+  }[] = [];
   for (const record of list.used) {
-    const segment = describeSegment({ crc32: options.crc32, dataSetId }, record, undefined);
+    const segment = segmentFromRecord({ crc32: options.crc32, dataSetId }, record, undefined);
     const bytes = await readFile(options.files, `${options.walDir}/${segment.fileName}`);
     segment.damaged = false;
     if (bytes === undefined) scan.missing(segment);
@@ -133,7 +139,7 @@ async function inspectRows(options: InspectOptions, rows: ReadonlyMap<string, Ui
   const floor = rows.get(MIN_DURABLE_SEQUENCE_ROW);
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
-  const incomplete = rows.get(INCOMPLETE_ROW);
+  const incomplete = rows.get(LOST_RECORDS_ROW);
   return {
     formatVersion: version,
     dataSetId,

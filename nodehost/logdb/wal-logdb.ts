@@ -14,13 +14,13 @@ import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
 import type { LogDiskUsage, LogSpaceState, ShrinkableLog } from "./types.js";
-import { nameOf } from "./update-check.js";
-import { type Append, prepareBatch, type Replicas } from "./wal-batch.js";
+import { describeReplicaKey } from "./update-check.js";
+import { type PreparedAppend, prepareAppend, type WalReplicaRegistry } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
-import { Relocator, reclaimableBytes } from "./wal-relocate.js";
-import type { WalRange } from "./wal-replica.js";
+import { reclaimableBytes, WalBlockRelocator } from "./wal-relocate.js";
+import type { WalBlockLocation } from "./wal-replica.js";
 import { encodeNumberRow, MIN_DURABLE_SEQUENCE_ROW, removedReplicaRowKey } from "./wal-rows.js";
-import { WalWriter, type WriterStart } from "./wal-writer.js";
+import { WalWriter, type WalWriterOptions } from "./wal-writer.js";
 
 /** The metrics of the write-ahead log. */
 export interface WalMetrics extends LogDbMetrics {
@@ -36,9 +36,9 @@ export interface WalLogDb extends LogDb, Required<ShrinkableLog> {
 }
 
 /** The recovered state from which the log continues. */
-export interface WalStart extends WriterStart {
+export interface WalStartState extends WalWriterOptions {
   readonly recovery: Recovery;
-  readonly replicas: Replicas;
+  readonly replicas: WalReplicaRegistry;
   /**
    * Removed replicas whose removal is so far recorded only in frames (the log's writes), and not yet in the checkpoint
    * store.
@@ -58,7 +58,7 @@ interface Job {
    * Builds the append, after all earlier jobs have settled. Returns undefined if there is nothing to write. Throws an
    * OpError to refuse the append.
    */
-  readonly make: () => Append | undefined;
+  readonly make: () => PreparedAppend | undefined;
   readonly resolve: (sequence: number) => void;
   readonly reject: (error: Error) => void;
   readonly sinceMs: number;
@@ -68,11 +68,11 @@ interface Job {
 
 /** The implementation of `WalLogDb`. It queues appends, and writes each of them durably as one frame. */
 export class WalLog implements WalLogDb {
-  readonly #start: WalStart;
+  readonly #start: WalStartState;
   readonly #env: Env;
-  readonly #replicas: Replicas;
+  readonly #replicas: WalReplicaRegistry;
   readonly #writer: WalWriter;
-  readonly #relocator: Relocator;
+  readonly #relocator: WalBlockRelocator;
   readonly #queue: Job[] = [];
   readonly #whenIdle: (() => void)[] = [];
   #busy = false;
@@ -85,13 +85,13 @@ export class WalLog implements WalLogDb {
   #serial = 0;
   #appends = 0;
 
-  constructor(start: WalStart) {
+  constructor(start: WalStartState) {
     this.#start = start;
     this.#env = start.env;
     this.#replicas = start.replicas;
     this.#writer = new WalWriter(start, start.replicas.table);
     this.#removedRows = [...start.removedNow];
-    this.#relocator = new Relocator({
+    this.#relocator = new WalBlockRelocator({
       env: start.env,
       table: start.replicas.table,
       used: start.segments.used,
@@ -123,11 +123,11 @@ export class WalLog implements WalLogDb {
     return this.#enqueue(() => {
       if (updates.length === 0) return undefined;
       this.#serial += 1;
-      return prepareBatch(updates, this.#replicas, this.#serial);
+      return prepareAppend(updates, this.#replicas, this.#serial);
     });
   }
 
-  #enqueue(make: () => Append | undefined, shortBytes?: number): Promise<number> {
+  #enqueue(make: () => PreparedAppend | undefined, shortBytes?: number): Promise<number> {
     if (this.#fatal !== undefined) return Promise.reject(this.#fatal);
     if (this.#closing !== undefined) return Promise.reject(closed());
     return new Promise((resolve, reject) => {
@@ -144,7 +144,7 @@ export class WalLog implements WalLogDb {
     if (this.#fatal !== undefined) throw this.#fatal;
     for (;;) {
       const replica = this.#replicas.table.get(key);
-      if (replica === undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${nameOf(key)} is not here`);
+      if (replica === undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${describeReplicaKey(key)} is not here`);
       try {
         return await readBlocks(replica, { first, last }, maxBytes, this.#env.crc32);
       } catch (error) {
@@ -294,7 +294,7 @@ export class WalLog implements WalLogDb {
     }
   }
 
-  #write(job: Job, append: Append): void {
+  #write(job: Job, append: PreparedAppend): void {
     const { durable, ranges } = this.#writer.write(append);
     durable.then(
       () => this.#settled(job, append, ranges),
@@ -302,7 +302,7 @@ export class WalLog implements WalLogDb {
     );
   }
 
-  #writeInNext(job: Job, append: Append, bytes: number): void {
+  #writeInNext(job: Job, append: PreparedAppend, bytes: number): void {
     this.#writer.rotate(bytes).then(
       () => {
         if (this.#fatal === undefined) this.#write(job, append);
@@ -340,7 +340,7 @@ export class WalLog implements WalLogDb {
     job?.reject(error);
   }
 
-  #settled(job: Job, append: Append, ranges: readonly WalRange[]): void {
+  #settled(job: Job, append: PreparedAppend, ranges: readonly WalBlockLocation[]): void {
     const removed = append.apply(ranges);
     if (removed.length > 0) this.#removedRows.push(...removed);
     this.#appends += 1;

@@ -14,17 +14,17 @@ import {
   type CheckpointRow,
   type DecodedUpdate,
   decodeBootstrap,
-  decodeSnapshot,
+  decodeSnapshotMeta,
   decodeUpdate,
   readCheckpointRow,
 } from "./wal-record.js";
-import { type RemovedSet, ReplicaTable, type Segment, WalReplica } from "./wal-replica.js";
+import { type RemovedReplicaSet, WalReplica, WalReplicaTable, type WalSegment } from "./wal-replica.js";
 
 /** A frame (one write of the log) with valid checksums. */
 export interface GoodFrame {
   readonly kind: FrameKind;
   readonly sequence: number;
-  readonly segment: Segment;
+  readonly segment: WalSegment;
   /** The bytes of the whole segment. */
   readonly bytes: Uint8Array;
   /** The offset of the frame's body in `bytes`. */
@@ -48,9 +48,9 @@ interface Doubt {
 
 /** Rebuilds the state of all replicas from the log's frames during recovery, and decides which replicas are damaged. */
 export class WalReplay {
-  readonly table = new ReplicaTable();
+  readonly table = new WalReplicaTable();
   /** Removed replicas, from the checkpoint store and from the frames. */
-  readonly removed: RemovedSet;
+  readonly removed: RemovedReplicaSet;
   /** Removed replicas whose removal is so far recorded only in frames, and not yet in the checkpoint store. */
   readonly removedNow: ReplicaKey[] = [];
   /**
@@ -60,7 +60,7 @@ export class WalReplay {
   incomplete: string | undefined;
   readonly #doubts = new Map<WalReplica, Doubt>();
 
-  constructor(removed: RemovedSet) {
+  constructor(removed: RemovedReplicaSet) {
     this.removed = removed;
   }
 
@@ -166,7 +166,7 @@ export class WalReplay {
       replica.bootstrapBytes = Buffer.from(update.bootstrap);
     }
     if (update.snapshot !== undefined) {
-      const meta = decodeSnapshot(update.snapshot);
+      const meta = decodeSnapshotMeta(update.snapshot);
       replica.snapshot = meta;
       replica.snapshotBytes = Buffer.from(update.snapshot);
       if (update.reset) replica.log.reset(meta.index, meta.term);
@@ -217,7 +217,7 @@ export class WalReplay {
     if (row.bootstrap.length > 0) decodeBootstrap(row.bootstrap);
     replica.bootstrapBytes = row.bootstrap;
     replica.hardState = row.hardState;
-    replica.snapshot = row.snapshot.length === 0 ? undefined : decodeSnapshot(row.snapshot);
+    replica.snapshot = row.snapshot.length === 0 ? undefined : decodeSnapshotMeta(row.snapshot);
     replica.snapshotBytes = row.snapshot;
     replica.fence = row.fence;
     replica.log.adopt(row.first, row.last, row.precedingTerm);

@@ -14,20 +14,20 @@ import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 import { FrameKind, WAL_BLOCK_BYTES } from "./wal-format.js";
-import { WalLog, type WalLogDb, type WalStart } from "./wal-logdb.js";
+import { WalLog, type WalLogDb, type WalStartState } from "./wal-logdb.js";
 import { WalReplay } from "./wal-merge.js";
-import { RemovedSet, type Segment } from "./wal-replica.js";
+import { RemovedReplicaSet, type WalSegment } from "./wal-replica.js";
 import {
   encodeFormatRow,
   encodeNumberRow,
   FORMAT_ROW,
-  INCOMPLETE_ROW,
+  LOST_RECORDS_ROW,
   MIN_DURABLE_SEQUENCE_ROW,
   parseRemovedReplicaRowKey,
   readFormatRow,
   readNumberRow,
 } from "./wal-rows.js";
-import { type ScanResult, WalScanner } from "./wal-scan.js";
+import { WalScanner, type WalScanResult } from "./wal-scan.js";
 import {
   decodeSegmentList,
   isSegmentFileName,
@@ -190,11 +190,11 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   const found = scan.finish(floor === undefined ? 0 : readNumberRow(floor));
   merge.finish();
   await syncRecoveredLog(opening, found);
-  const incomplete = merge.incomplete ?? textOf(rows.get(INCOMPLETE_ROW));
+  const incomplete = merge.incomplete ?? textOf(rows.get(LOST_RECORDS_ROW));
   // This row records that the log has lost data. Commit it before a new segment begins. The segment's checkpoint frame
   // claims to list all replicas, so without the row the next start would wrongly consider the log complete.
-  if (incomplete !== undefined && !rows.has(INCOMPLETE_ROW)) {
-    await segments.commit([{ key: INCOMPLETE_ROW, value: new TextEncoder().encode(incomplete) }]);
+  if (incomplete !== undefined && !rows.has(LOST_RECORDS_ROW)) {
+    await segments.commit([{ key: LOST_RECORDS_ROW, value: new TextEncoder().encode(incomplete) }]);
   }
   const log = new WalLog(startOf(opening, found, incomplete));
   if (found.corrupt || found.current === undefined) await log.begin();
@@ -236,7 +236,7 @@ class Progress {
  * Makes everything that recovery has read durable. Also clears the headers of a torn frame (a write that a crash has
  * interrupted), so that no later scan finds that frame.
  */
-async function syncRecoveredLog(opening: Opening, found: ScanResult): Promise<void> {
+async function syncRecoveredLog(opening: Opening, found: WalScanResult): Promise<void> {
   const { watch, segments } = opening;
   const { current, lastFrame } = found;
   for (const { segment, at } of found.remains) {
@@ -251,7 +251,7 @@ async function syncRecoveredLog(opening: Opening, found: ScanResult): Promise<vo
   }
 }
 
-function startOf(opening: Opening, found: ScanResult, incomplete: string | undefined): WalStart {
+function startOf(opening: Opening, found: WalScanResult, incomplete: string | undefined): WalStartState {
   const { options, merge, segments, store, watch } = opening;
   const { current, offset, lastSequence } = found;
   const recovery = {
@@ -285,7 +285,7 @@ function startOf(opening: Opening, found: ScanResult, incomplete: string | undef
   };
 }
 
-function unusedAfter(used: readonly Segment[], current: Segment | undefined): Segment | undefined {
+function unusedAfter(used: readonly WalSegment[], current: WalSegment | undefined): WalSegment | undefined {
   const next = used[current === undefined ? 0 : used.indexOf(current) + 1];
   return next === undefined || next.damaged ? undefined : next;
 }
@@ -295,8 +295,8 @@ function listOf(rows: ReadonlyMap<string, Uint8Array>): SegmentList {
   return row === undefined ? { used: [], spares: [] } : decodeSegmentList(row);
 }
 
-function removedOf(rows: ReadonlyMap<string, Uint8Array>): RemovedSet {
-  const removed = new RemovedSet();
+function removedOf(rows: ReadonlyMap<string, Uint8Array>): RemovedReplicaSet {
+  const removed = new RemovedReplicaSet();
   for (const row of rows.keys()) {
     const key = parseRemovedReplicaRowKey(row);
     if (key !== undefined) removed.add(key);

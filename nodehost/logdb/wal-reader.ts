@@ -7,10 +7,10 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
-import { type EntryBlock, openBlock } from "../../shared/raft/block.js";
+import { type EntryBlock, parseBlock } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
-import { nameOf } from "./update-check.js";
-import type { WalRange, WalReplica } from "./wal-replica.js";
+import { describeReplicaKey } from "./update-check.js";
+import type { WalBlockLocation, WalReplica } from "./wal-replica.js";
 
 /** One read covers neighbouring blocks if the gap between them and the total length stay within these limits. */
 const GAP_BYTES_MAX = 32 * 1024;
@@ -34,10 +34,11 @@ export async function readBlocks(
   maxBytes: number,
   crc32: Crc32,
 ): Promise<readonly EntryBlock[]> {
-  if (replica.damage !== undefined) throw new OpError("DL_ERR_LOGDB_CORRUPT", `${nameOf(replica)}: ${replica.damage}`);
+  if (replica.damage !== undefined)
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${describeReplicaKey(replica)}: ${replica.damage}`);
   const { log } = replica;
   if (wanted.first < log.first || wanted.last > log.last || wanted.first > wanted.last) throw outside(replica, wanted);
-  const ranges: WalRange[] = [];
+  const ranges: WalBlockLocation[] = [];
   let bytes = 0;
   for (const range of log.slice(wanted.first, wanted.last)) {
     if (ranges.length > 0 && bytes + range.length > maxBytes) break;
@@ -55,7 +56,7 @@ export async function readBlocks(
     const count = spanLength(ranges, at);
     const span = ranges.slice(at, at + count);
     for (const [i, stored] of (await readSpan(replica, span, buffer)).entries()) {
-      const range = span[i] as WalRange;
+      const range = span[i] as WalBlockLocation;
       const clip = clips[at + i] as Wanted;
       blocks.push(check(stored, { replica, range, clip }, crc32));
     }
@@ -65,8 +66,8 @@ export async function readBlocks(
 }
 
 /** Number of ranges, beginning at `at`, that are fetched with one read. */
-function spanLength(ranges: readonly WalRange[], at: number): number {
-  const head = ranges[at] as WalRange;
+function spanLength(ranges: readonly WalBlockLocation[], at: number): number {
+  const head = ranges[at] as WalBlockLocation;
   let end = head.offset + head.length;
   let count = 1;
   for (let next = ranges[at + count]; next !== undefined; next = ranges[at + count]) {
@@ -98,9 +99,13 @@ class SpanBuffer {
  * keep the gaps between the blocks in memory. These gaps can be a hundred times larger than the blocks, and no memory
  * budget counts them.
  */
-async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: SpanBuffer): Promise<Uint8Array[]> {
-  const head = span[0] as WalRange;
-  const tail = span[span.length - 1] as WalRange;
+async function readSpan(
+  replica: WalReplica,
+  span: readonly WalBlockLocation[],
+  buffer: SpanBuffer,
+): Promise<Uint8Array[]> {
+  const head = span[0] as WalBlockLocation;
+  const tail = span[span.length - 1] as WalBlockLocation;
   const { handle } = head.segment;
   const packed = allocate(span.reduce((sum, { length }) => sum + length, 0));
   const target = span.length === 1 ? packed : buffer.take(tail.offset + tail.length - head.offset);
@@ -110,7 +115,7 @@ async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: 
     if (count < target.length) throw new Error(`short read of a log segment: got ${count} of ${target.length} bytes`);
   } catch (cause) {
     if (span.some((range) => !replica.log.holds(range))) throw new MovedError();
-    const what = `${nameOf(replica)}: ${head.segment.fileName} cannot be read at offset ${head.offset}`;
+    const what = `${describeReplicaKey(replica)}: ${head.segment.fileName} cannot be read at offset ${head.offset}`;
     // A device error may be temporary and says nothing about the file's content.
     const code = isSystemError(cause) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
     throw new OpError(code, what, { cause });
@@ -126,14 +131,14 @@ async function readSpan(replica: WalReplica, span: readonly WalRange[], buffer: 
 
 interface Stored {
   readonly replica: WalReplica;
-  readonly range: WalRange;
+  readonly range: WalBlockLocation;
   readonly clip: Wanted;
 }
 
 function check(bytes: Uint8Array, stored: Stored, crc32: Crc32): EntryBlock {
   const { replica, range, clip } = stored;
   try {
-    const block = openBlock(bytes, replica.shardId, crc32);
+    const block = parseBlock(bytes, replica.shardId, crc32);
     const fits = block.term === range.term && block.first <= clip.first && block.last >= clip.last;
     if (!fits)
       throw new MalformedError(`unexpected block with entries [${block.first}, ${block.last}] of term ${block.term}`);
@@ -143,13 +148,13 @@ function check(bytes: Uint8Array, stored: Stored, crc32: Crc32): EntryBlock {
     // The segment file may have been reused during the read.
     if (!replica.log.holds(range)) throw new MovedError();
     const where = `${range.segment.fileName} at offset ${range.offset}, entries [${clip.first}, ${clip.last}]`;
-    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${nameOf(replica)}: ${where}: ${error.message}`);
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${describeReplicaKey(replica)}: ${where}: ${error.message}`);
   }
 }
 
 function outside(replica: WalReplica, wanted: Wanted): OpError {
   const { first, last } = replica.log;
-  const what = `${nameOf(replica)} holds [${first}, ${last}], not [${wanted.first}, ${wanted.last}]`;
+  const what = `${describeReplicaKey(replica)} holds [${first}, ${last}], not [${wanted.first}, ${wanted.last}]`;
   return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }
 

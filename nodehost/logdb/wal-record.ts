@@ -47,7 +47,7 @@ export interface EncodedUpdate {
 /** Prepares an update for `writeUpdate`: encodes its bootstrap record and snapshot record, and computes its size. */
 export function encodeUpdate(update: LogUpdate, compactTerm: Term): EncodedUpdate {
   const bootstrap = update.bootstrap === undefined ? EMPTY : encodeBootstrap(update.bootstrap);
-  const snapshot = update.snapshot === undefined ? EMPTY : encodeSnapshot(update.snapshot.meta);
+  const snapshot = update.snapshot === undefined ? EMPTY : encodeSnapshotMeta(update.snapshot.meta);
   let bytes = RECORD_FIXED_BYTES;
   if (update.compactTo !== undefined) bytes += 16;
   if (bootstrap.length > 0) bytes += 4 + bootstrap.length;
@@ -107,18 +107,18 @@ export interface RecordBlock {
   readonly bytes: Uint8Array;
 }
 
-/** Returns the size of the record that `writeRelocated` writes for these blocks. */
-export function relocatedBytes(blocks: readonly RecordBlock[]): number {
+/** Returns the size of the record that `writeRelocationRecord` writes for these blocks. */
+export function relocationRecordBytes(blocks: readonly RecordBlock[]): number {
   let bytes = RECORD_FIXED_BYTES;
   for (const block of blocks) bytes += RECORD_BLOCK_BYTES + block.bytes.length;
   return bytes;
 }
 
 /**
- * Writes a record that moves blocks into this frame. The blocks are already in the log. `relocatedBytes` returns the
- * record's size.
+ * Writes a record that moves blocks into this frame. The blocks are already in the log. `relocationRecordBytes` returns
+ * the record's size.
  */
-export function writeRelocated<B extends RecordBlock>(
+export function writeRelocationRecord<B extends RecordBlock>(
   frame: FrameBuilder,
   blocks: readonly B[],
   placed: Placed<B>,
@@ -288,14 +288,14 @@ export function decodeBootstrap(bytes: Uint8Array): BootstrapRecord {
 }
 
 /** Encodes the description of a snapshot, not its data, for a record of the log. */
-export function encodeSnapshot(meta: SnapshotMeta): Uint8Array {
+export function encodeSnapshotMeta(meta: SnapshotMeta): Uint8Array {
   const w = new ByteWriter(256);
   writeSnapshotMeta(w, meta);
   return w.finish();
 }
 
 /** Decodes the metadata of a snapshot, as the log stores it. Throws MalformedError. */
-export function decodeSnapshot(bytes: Uint8Array): SnapshotMeta {
+export function decodeSnapshotMeta(bytes: Uint8Array): SnapshotMeta {
   const r = new ByteReader(bytes);
   const meta = readSnapshotMeta(r);
   r.end();

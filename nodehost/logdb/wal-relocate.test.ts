@@ -5,7 +5,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, create, entry, Host } from "../../test/kit/logdb/log-host.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { hardStateOf, LogModel, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import {
+  dumpLogDb,
+  hardStateOf,
+  LogModel,
+  makeBlock,
+  makeSnapshotMeta,
+  runPendingCallbacks,
+} from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
@@ -30,7 +37,7 @@ function compacted(key: ReplicaKey, index: number) {
   return {
     ...key,
     hardState: hardStateOf(1, index),
-    snapshot: { meta: makeSnapshot(key.shardId, index, 1), reset: false },
+    snapshot: { meta: makeSnapshotMeta(key.shardId, index, 1), reset: false },
     compactTo: index,
   };
 }
@@ -45,10 +52,10 @@ test("a quiet replica does not pin the log: its blocks move, and are found after
   assert.ok(relocatedBytes >= QUIET_ENTRIES * 500, `${relocatedBytes} bytes moved`);
   // The idle blocks are a twentieth of a whole cycle through the log, and must be moved once per cycle at most.
   assert.ok(relocatedBytes < bytesWritten / 8, `${relocatedBytes} of ${bytesWritten} bytes`);
-  assert.equal(await logText(db), model.text());
+  assert.equal(await dumpLogDb(db), model.text());
   await db.close();
   const again = await host.open(FAST);
-  assert.equal(await logText(again), model.text());
+  assert.equal(await dumpLogDb(again), model.text());
   assert.deepEqual(
     again.list().present.map((key) => again.state(key)?.damage),
     [undefined, undefined],
@@ -118,10 +125,10 @@ test("entries that are truncated or compacted before their record is written are
     for (const updates of jobs) model.apply(updates);
     await Promise.all(jobs.map((updates) => db.append(updates)));
   }
-  assert.equal(await logText(db), model.text());
+  assert.equal(await dumpLogDb(db), model.text());
   await db.close();
   const again = await host.open(FAST);
-  assert.equal(await logText(again), model.text());
+  assert.equal(await dumpLogDb(again), model.text());
   await again.close();
 });
 
@@ -196,7 +203,7 @@ test("a segment full of live blocks is skipped while others free space, and move
   assert.equal(db.metrics().relocatedBytes, 0, "others free space");
   // No append comes any more: the blocks must be moved all the same.
   host.clock.advance(delayMs);
-  for (let i = 0; i < 200; i++) await settle();
+  for (let i = 0; i < 200; i++) await runPendingCallbacks();
   assert.ok(db.metrics().relocatedBytes > 20_000, "nothing else freed space");
   await db.close();
 });
@@ -224,11 +231,11 @@ test("the last few blocks of a segment are moved only after it has stopped shrin
   for (const key of small.slice(0, 6)) {
     host.clock.advance(delayMs - 1);
     await db.append([compacted(key, 2)]);
-    for (let i = 0; i < 20; i++) await settle();
+    for (let i = 0; i < 20; i++) await runPendingCallbacks();
   }
   assert.equal(db.metrics().relocatedBytes, 0, "they become emptier");
   host.clock.advance(delayMs);
-  for (let i = 0; i < 200; i++) await settle();
+  for (let i = 0; i < 200; i++) await runPendingCallbacks();
   assert.ok(db.metrics().relocatedBytes >= 2 * 100, "the last two stay as they are");
   assert.ok(db.metrics().segments < before);
   await db.close();
@@ -246,7 +253,7 @@ test("a log full of live blocks is moved no more than new writes need", async ()
     for (let i = 0; i < 5; i++) {
       host.clock.advance(10_000);
       await db.append([{ ...B, hardState: hardStateOf(1, 0) }]);
-      for (let turn = 0; turn < 200; turn++) await settle();
+      for (let turn = 0; turn < 200; turn++) await runPendingCallbacks();
     }
     return db.metrics().relocatedBytes;
   };

@@ -17,20 +17,21 @@
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
-import { openBlock } from "../../shared/raft/block.js";
+import { parseBlock } from "../../shared/raft/block.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
-import { nameOf } from "./update-check.js";
-import type { Append, FramePosition } from "./wal-batch.js";
+import { describeReplicaKey } from "./update-check.js";
+import type { FramePosition, PreparedAppend } from "./wal-batch.js";
 import type { FrameBuilder } from "./wal-format.js";
-import { type RecordBlock, relocatedBytes, writeRelocated } from "./wal-record.js";
-import type { ReplicaTable, Segment, WalRange, WalReplica } from "./wal-replica.js";
+import { type RecordBlock, relocationRecordBytes, writeRelocationRecord } from "./wal-record.js";
+import type { WalBlockLocation, WalReplica, WalReplicaTable, WalSegment } from "./wal-replica.js";
 
 /** Maximum size of the blocks in one record. */
 const CHUNK_BYTES_MAX = 1024 * 1024;
 /**
- * Blocks are moved once the log has more than `above` segments (see `RelocatorPorts`). Moves are not rate-limited if
- * the log exceeds that threshold by more than this many segments and the moves free enough space (`HURRY_GAIN_PART`).
+ * Blocks are moved once the log has more than `above` segments (see `WalBlockRelocatorPorts`). Moves are not
+ * rate-limited if the log exceeds that threshold by more than this many segments and the moves free enough space
+ * (`HURRY_GAIN_PART`).
  */
 const HURRY_SEGMENTS = 2;
 /**
@@ -53,18 +54,18 @@ const HURRY_GAIN_PART = 1 / 4;
 /** How long to wait before retrying after the disk was full. */
 const RETRY_MS = 1_000;
 
-/** What a `Relocator` needs from the log, and its settings. */
-export interface RelocatorPorts {
+/** What a `WalBlockRelocator` needs from the log, and its settings. */
+export interface WalBlockRelocatorPorts {
   readonly env: Env;
-  readonly table: ReplicaTable;
-  readonly used: readonly Segment[];
+  readonly table: WalReplicaTable;
+  readonly used: readonly WalSegment[];
   /** The segment for appends. Its blocks are never moved. */
-  current(): Segment | undefined;
+  current(): WalSegment | undefined;
   /**
    * Queues an append. When its turn comes, `make` is called to build the append. `make` returns undefined if there is
    * nothing left to write. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
-  append(make: () => Append | undefined): Promise<unknown>;
+  append(make: () => PreparedAppend | undefined): Promise<unknown>;
   /** Reports any error except a full disk. */
   fail(error: unknown): void;
   /** Blocks are moved if the log has more segments than this. */
@@ -77,32 +78,32 @@ export interface RelocatorPorts {
 
 interface Move {
   readonly replica: WalReplica;
-  readonly range: WalRange;
+  readonly range: WalBlockLocation;
 }
 
 interface MovedBlock extends RecordBlock {
-  readonly range: WalRange;
+  readonly range: WalBlockLocation;
 }
 
 /** Moves the blocks that are still needed out of the log's oldest segment, so that its file can be reused. */
-export class Relocator {
-  readonly #ports: RelocatorPorts;
+export class WalBlockRelocator {
+  readonly #ports: WalBlockRelocatorPorts;
   #running: Promise<void> | undefined;
   #stopped = false;
   #wake: () => void = () => undefined;
   /** The damaged blocks, which cannot be moved. They are not tried again. */
-  readonly #damagedRanges = new WeakSet<WalRange>();
+  readonly #damagedRanges = new WeakSet<WalBlockLocation>();
   /** The segments in which only damaged blocks are left. These segments are not tried again. */
-  readonly #pinned = new WeakSet<Segment>();
+  readonly #pinned = new WeakSet<WalSegment>();
   #bytesMoved = 0;
   #later: TimerHandle | undefined;
   /**
    * For each segment, its live bytes at their last change and the time of that change. Kept only while the log is too
    * long.
    */
-  readonly #seen = new Map<Segment, { readonly liveBytes: number; readonly atMs: TimeMs }>();
+  readonly #seen = new Map<WalSegment, { readonly liveBytes: number; readonly atMs: TimeMs }>();
 
-  constructor(ports: RelocatorPorts) {
+  constructor(ports: WalBlockRelocatorPorts) {
     this.#ports = ports;
   }
 
@@ -133,7 +134,7 @@ export class Relocator {
   }
 
   /** The segment whose blocks should be moved now, if any. */
-  #next(): Segment | undefined {
+  #next(): WalSegment | undefined {
     const { used, above } = this.#ports;
     const oldest = used[0];
     if (this.#stopped || used.length <= above || oldest === undefined) {
@@ -167,7 +168,7 @@ export class Relocator {
    * True if the oldest segment has stopped shrinking by itself. Moving the blocks of a replica that is about to be
    * compacted is wasted work. With many such replicas, an overlong log would do nothing but rewrite itself.
    */
-  #hasStoppedShrinking(oldest: Segment): boolean {
+  #hasStoppedShrinking(oldest: WalSegment): boolean {
     const { env, delayMs } = this.#ports;
     if (this.#isHurried && oldest.liveBytes <= oldest.length * REST_PART) return true;
     const quietMs = env.now() - (this.#seen.get(oldest)?.atMs ?? env.now());
@@ -217,7 +218,7 @@ export class Relocator {
     }
   }
 
-  #movesOf(segment: Segment): Move[] {
+  #movesOf(segment: WalSegment): Move[] {
     const moves: Move[] = [];
     for (const replica of this.#ports.table.values()) {
       for (const range of replica.log.filter((r) => r.segment === segment && !this.#damagedRanges.has(r))) {
@@ -229,7 +230,7 @@ export class Relocator {
 
   /** Returns the number of bytes moved, or −1 if there was no space for them. */
   async #move(chunk: readonly Move[]): Promise<number> {
-    const blocks = new Map<WalRange, Uint8Array>();
+    const blocks = new Map<WalBlockLocation, Uint8Array>();
     for (const move of chunk) {
       const bytes = await this.#read(move);
       if (bytes !== undefined) blocks.set(move.range, bytes);
@@ -260,7 +261,7 @@ export class Relocator {
       const count = await range.segment.handle?.read(bytes, range.offset);
       if (count !== bytes.length)
         throw new MalformedError(`short read of a log segment: got ${count ?? 0} of ${bytes.length} bytes`);
-      const block = openBlock(bytes, replica.shardId, this.#ports.env.crc32);
+      const block = parseBlock(bytes, replica.shardId, this.#ports.env.crc32);
       if (block.term !== range.term || block.first > range.first || block.last < range.last) {
         throw new MalformedError(`unexpected block with entries [${block.first}, ${block.last}] of term ${block.term}`);
       }
@@ -269,7 +270,12 @@ export class Relocator {
       if (!replica.log.holds(range)) return undefined;
       this.#damagedRanges.add(range);
       const { segment, offset } = range;
-      const where = { replica: nameOf(replica), segment: segment.fileName, offset, error: errorText(error) };
+      const where = {
+        replica: describeReplicaKey(replica),
+        segment: segment.fileName,
+        offset,
+        error: errorText(error),
+      };
       this.#ports.env.logger.error(where, "a block of the log is damaged");
       return undefined;
     }
@@ -300,7 +306,7 @@ export class Relocator {
  * mostly contain blocks that were already moved once. These are densely packed, so moving them again saves no padding.
  * For such a segment, only the bytes of dropped entries count.
  */
-export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: Segment): number {
+export function reclaimableBytes({ length, placedBytes, movedBytes, liveBytes }: WalSegment): number {
   const isPacked = movedBytes * 2 >= length;
   return (isPacked ? placedBytes : length) - liveBytes;
 }
@@ -318,21 +324,21 @@ function chunkOf(moves: readonly Move[], at: number): Move[] {
 }
 
 /** One append of moved blocks, with one record per replica. */
-class Relocation implements Append {
+class Relocation implements PreparedAppend {
   readonly hasBlocks = false;
   readonly bodyBytes: number;
   readonly #parts: readonly { readonly replica: WalReplica; readonly blocks: readonly MovedBlock[] }[];
 
   private constructor(parts: ReadonlyMap<WalReplica, readonly MovedBlock[]>) {
     this.#parts = [...parts].map(([replica, blocks]) => ({ replica, blocks }));
-    this.bodyBytes = this.#parts.reduce((sum, { blocks }) => sum + relocatedBytes(blocks), 0);
+    this.bodyBytes = this.#parts.reduce((sum, { blocks }) => sum + relocationRecordBytes(blocks), 0);
   }
 
   /**
    * Builds the append from the blocks of `chunk` that are still in the log, with their current first and last index.
    * The log does not change between this call and `apply`.
    */
-  static of(chunk: readonly Move[], read: ReadonlyMap<WalRange, Uint8Array>): Relocation | undefined {
+  static of(chunk: readonly Move[], read: ReadonlyMap<WalBlockLocation, Uint8Array>): Relocation | undefined {
     const parts = new Map<WalReplica, MovedBlock[]>();
     for (const { replica, range } of chunk) {
       const bytes = read.get(range);
@@ -349,11 +355,11 @@ class Relocation implements Append {
     return this.#parts.length;
   }
 
-  write(frame: FrameBuilder, { sequence, segment, offset }: FramePosition): WalRange[] {
-    const ranges: WalRange[] = [];
+  write(frame: FrameBuilder, { sequence, segment, offset }: FramePosition): WalBlockLocation[] {
+    const ranges: WalBlockLocation[] = [];
     for (const { replica, blocks } of this.#parts) {
-      frame.record(replica, replica.lastSequence, relocatedBytes(blocks));
-      writeRelocated(frame, blocks, ({ first, last, bytes, range }, at) => {
+      frame.record(replica, replica.lastSequence, relocationRecordBytes(blocks));
+      writeRelocationRecord(frame, blocks, ({ first, last, bytes, range }, at) => {
         ranges.push({ first, last, term: range.term, segment, offset: offset + at, length: bytes.length });
       });
       replica.lastSequence = sequence;
@@ -361,10 +367,10 @@ class Relocation implements Append {
     return ranges;
   }
 
-  apply(ranges: readonly WalRange[]): readonly ReplicaKey[] {
+  apply(ranges: readonly WalBlockLocation[]): readonly ReplicaKey[] {
     let next = 0;
     for (const { replica, blocks } of this.#parts) {
-      for (let i = 0; i < blocks.length; i++) replica.placeRange(ranges[next++] as WalRange);
+      for (let i = 0; i < blocks.length; i++) replica.placeRange(ranges[next++] as WalBlockLocation);
     }
     return [];
   }

@@ -15,7 +15,7 @@ import type { SegmentIdentity } from "./wal-format.js";
 import { type CheckpointRow, decodeBootstrap } from "./wal-record.js";
 
 /** One segment file in use. */
-export interface Segment extends SegmentIdentity {
+export interface WalSegment extends SegmentIdentity {
   readonly fileName: string;
   readonly length: number;
   /** undefined if the file is missing, which recovery reports. */
@@ -36,8 +36,8 @@ export interface Segment extends SegmentIdentity {
 }
 
 /** One stored block of a replica's entries, with its position in a segment file. */
-export interface WalRange extends LogRange {
-  readonly segment: Segment;
+export interface WalBlockLocation extends LogRange {
+  readonly segment: WalSegment;
   /** Position of the block's bytes in the segment. */
   readonly offset: number;
   readonly length: number;
@@ -61,7 +61,7 @@ export class WalReplica implements ReplicaKey {
   hardState: HardState = { term: 0, vote: 0, commit: 0 };
   snapshot: SnapshotMeta | undefined;
   snapshotBytes: Uint8Array = NO_BYTES;
-  readonly log: ReplicaLog<WalRange>;
+  readonly log: ReplicaLog<WalBlockLocation>;
   /** Total size of the blocks in the replica's log. */
   liveBytes = 0;
   /** Sequence of the frame with the replica's newest record. */
@@ -78,13 +78,13 @@ export class WalReplica implements ReplicaKey {
     this.log = new ReplicaLog((range) => this.#rangeDropped(range));
   }
 
-  addRange(range: WalRange): void {
+  addRange(range: WalBlockLocation): void {
     this.#rangePlaced(range);
     this.log.append(range);
   }
 
   /** Records the new position of entries that have been moved. Returns false if the log has no such range. */
-  placeRange(range: WalRange): boolean {
+  placeRange(range: WalBlockLocation): boolean {
     const placed = this.log.place(range);
     if (!placed) return false;
     this.#rangePlaced(range);
@@ -124,14 +124,14 @@ export class WalReplica implements ReplicaKey {
     return { hardState, first, last, precedingTerm, bootstrap, snapshot, damage, fence };
   }
 
-  #rangePlaced({ segment, length }: WalRange): void {
+  #rangePlaced({ segment, length }: WalBlockLocation): void {
     segment.liveRanges += 1;
     segment.liveBytes += length;
     segment.placedBytes += length;
     this.liveBytes += length;
   }
 
-  #rangeDropped({ segment, length }: WalRange): void {
+  #rangeDropped({ segment, length }: WalBlockLocation): void {
     segment.liveRanges -= 1;
     segment.liveBytes -= length;
     this.liveBytes -= length;
@@ -139,7 +139,7 @@ export class WalReplica implements ReplicaKey {
 }
 
 /** Replicas by shard and id. The list per shard is short, because a host rarely runs two replicas of one shard. */
-export class ReplicaTable {
+export class WalReplicaTable {
   readonly #shards = new Map<ShardId, WalReplica[]>();
   #count = 0;
 
@@ -178,15 +178,15 @@ export class ReplicaTable {
 }
 
 /** The set of replicas whose data was removed from the log. */
-export class RemovedSet {
+export class RemovedReplicaSet {
   readonly #keys = new Map<string, ReplicaKey>();
 
   has(key: ReplicaKey): boolean {
-    return this.#keys.has(keyText(key));
+    return this.#keys.has(replicaMapKey(key));
   }
 
   add(key: ReplicaKey): void {
-    this.#keys.set(keyText(key), { shardId: key.shardId, replicaId: key.replicaId });
+    this.#keys.set(replicaMapKey(key), { shardId: key.shardId, replicaId: key.replicaId });
   }
 
   list(): ReplicaKey[] {
@@ -195,6 +195,6 @@ export class RemovedSet {
 }
 
 /** Formats a replica's ids as "shard/replica", for use as the key of a Map. */
-export function keyText(key: ReplicaKey): string {
+export function replicaMapKey(key: ReplicaKey): string {
   return `${key.shardId}/${key.replicaId}`;
 }

@@ -12,7 +12,7 @@ export const FORMAT_ROW = "format";
  */
 export const MIN_DURABLE_SEQUENCE_ROW = "floor";
 /** Key of the row that exists if the log has lost records of unknown replicas. Its value says what is lost. */
-export const INCOMPLETE_ROW = "incomplete";
+export const LOST_RECORDS_ROW = "incomplete";
 const REMOVED_PREFIX = "removed/";
 
 /** Returns the key of the row that marks this replica as removed. */

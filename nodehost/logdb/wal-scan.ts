@@ -10,22 +10,22 @@
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import {
   type FrameHeader,
+  FrameHeaderCopy,
   FrameKind,
   FrameParser,
-  FramePart,
   frameLayout,
   type TocEntry,
   WAL_BLOCK_BYTES,
 } from "./wal-format.js";
 import type { WalReplay } from "./wal-merge.js";
-import type { Segment } from "./wal-replica.js";
+import type { WalSegment } from "./wal-replica.js";
 
 /** The result of scanning the log at recovery: where to continue writing, and what must be repaired first. */
-export interface ScanResult {
+export interface WalScanResult {
   /** Highest sequence found; 0 if there is no frame. */
   readonly lastSequence: number;
   /** Segment with the last good frame. */
-  readonly current: Segment | undefined;
+  readonly current: WalSegment | undefined;
   /** End of the last good frame in `current`. */
   readonly offset: number;
   /** The last good frame. Recovery must rewrite it in place, to make sure that it is durable. */
@@ -34,7 +34,7 @@ export interface ScanResult {
    * Positions of the headers of a torn frame, which is a write that a crash has interrupted. The headers must be
    * overwritten with zeros, or a later scan could mistake them for another frame.
    */
-  readonly remains: readonly { readonly segment: Segment; readonly at: number }[];
+  readonly remains: readonly { readonly segment: WalSegment; readonly at: number }[];
   /** True if durable data is lost. */
   readonly corrupt: boolean;
 }
@@ -60,7 +60,7 @@ interface Gap {
    * sequence that is known to have been durable.
    */
   certain: boolean;
-  remains: { readonly segment: Segment; readonly at: number }[];
+  remains: { readonly segment: WalSegment; readonly at: number }[];
 }
 
 /** Finds the frames in the log's segments during recovery, and distinguishes a torn last write from lost data. */
@@ -70,7 +70,7 @@ export class WalScanner {
   #last = 0;
   #started = false;
   #gap: Gap | undefined;
-  #current: Segment | undefined;
+  #current: WalSegment | undefined;
   #offset = 0;
   #lastFrame: LastFrame | undefined;
   #corrupt = false;
@@ -81,20 +81,20 @@ export class WalScanner {
   }
 
   /** Call it instead of the method `segment` if the segment's file is missing. */
-  missing(segment: Segment): void {
+  missing(segment: WalSegment): void {
     segment.damaged = true;
     this.#openGap(`missing segment ${segment.fileName}`).certain = true;
   }
 
   /** Call it for each segment, in order. If `bytes` is shorter than the segment, the rest is lost. */
-  segment(segment: Segment, bytes: Uint8Array): void {
+  segment(segment: WalSegment, bytes: Uint8Array): void {
     const parser = new FrameParser(bytes, segment, this.#crc32);
     for (let block = 0; block < parser.blockCount; ) {
       const header = parser.header(block);
       if (header === undefined || header.sequence <= this.#last) {
         this.#openGap(`${segment.fileName} at offset ${block * WAL_BLOCK_BYTES}`);
         block += 1;
-      } else if (header.part === FramePart.Head) {
+      } else if (header.part === FrameHeaderCopy.Head) {
         this.#head(segment, parser, header, bytes);
         block += header.frameBlocks;
       } else {
@@ -108,7 +108,7 @@ export class WalScanner {
   }
 
   /** Ends the scan and returns its result. `floor` is a sequence that is known to have been durable. */
-  finish(floor: number): ScanResult {
+  finish(floor: number): WalScanResult {
     if (this.#last < floor) this.#openGap(`frames up to ${floor}`).certain = true;
     const gap = this.#gap;
     let remains: Gap["remains"] = [];
@@ -132,7 +132,7 @@ export class WalScanner {
     return this.#gap;
   }
 
-  #head(segment: Segment, parser: FrameParser, header: FrameHeader, bytes: Uint8Array): void {
+  #head(segment: WalSegment, parser: FrameParser, header: FrameHeader, bytes: Uint8Array): void {
     const toc = parser.toc(header);
     const bodyAt = parser.body(header);
     if (toc === undefined || bodyAt === undefined) {
@@ -154,7 +154,7 @@ export class WalScanner {
   /**
    * Records a damaged frame with a readable header. Its table of contents may still tell which replicas are affected.
    */
-  #unreadable(segment: Segment, header: FrameHeader, parser: FrameParser): void {
+  #unreadable(segment: WalSegment, header: FrameHeader, parser: FrameParser): void {
     const gap = this.#openGap(`${segment.fileName} at offset ${header.startBlock * WAL_BLOCK_BYTES}`);
     const trailerAt = frameLayout(header.recordCount, header.bodyBytes).trailerOffset;
     for (const at of [0, trailerAt]) gap.remains.push({ segment, at: header.startBlock * WAL_BLOCK_BYTES + at });

@@ -13,8 +13,8 @@ import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { DataSetId } from "../../shared/types/ids.js";
 import type { CheckpointChange, CheckpointStore } from "./checkpoint-store.js";
-import { FRAME_HEADER_BYTES, roundUpToWalBlock, segmentSeed, startsWithFrame } from "./wal-format.js";
-import type { Segment } from "./wal-replica.js";
+import { FRAME_HEADER_BYTES, isStartOfSegment, roundUpToWalBlock, segmentChecksumSeed } from "./wal-format.js";
+import type { WalSegment } from "./wal-replica.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
 /**
@@ -79,7 +79,7 @@ export interface SegmentSizes {
 }
 
 /** The dependencies and settings of a `SegmentSet`. */
-export interface SegmentOptions {
+export interface SegmentSetOptions {
   readonly files: Files;
   readonly walDir: string;
   readonly dataSetId: DataSetId;
@@ -91,19 +91,19 @@ export interface SegmentOptions {
 
 /** Creates, reuses and removes the segment files of the write-ahead log, and keeps their durable list. */
 export class SegmentSet {
-  readonly #options: SegmentOptions;
+  readonly #options: SegmentSetOptions;
   /** The segments in the durable list, oldest first. */
-  readonly #used: Segment[] = [];
+  readonly #used: WalSegment[] = [];
   readonly #spares: SegmentRecord[] = [];
   #tail: Promise<unknown> = Promise.resolve();
   /** Maximum length of new segments. It is lowered while the disk has little free space. */
   lengthMax = Number.POSITIVE_INFINITY;
 
-  constructor(options: SegmentOptions) {
+  constructor(options: SegmentSetOptions) {
     this.#options = options;
   }
 
-  get used(): readonly Segment[] {
+  get used(): readonly WalSegment[] {
     return this.#used;
   }
 
@@ -127,7 +127,7 @@ export class SegmentSet {
     for (const record of list.used) {
       const fileName = segmentFileName(record.id);
       const handle = present.has(fileName) ? await files.open(this.path(fileName), { durable: true }) : undefined;
-      this.#used.push(describeSegment(this.#options, record, handle));
+      this.#used.push(segmentFromRecord(this.#options, record, handle));
     }
     for (const record of list.spares) if (present.has(segmentFileName(record.id))) this.#spares.push(record);
     const records = [...list.used, ...list.spares];
@@ -146,7 +146,7 @@ export class SegmentSet {
       const bytes = new Uint8Array(FRAME_HEADER_BYTES);
       const count = await handle.read(bytes, 0);
       const id = Number(fileName.slice(FILE_PREFIX.length, -FILE_SUFFIX.length));
-      if (!startsWithFrame(bytes.subarray(0, count), { dataSetId, id }, crc32)) return;
+      if (!isStartOfSegment(bytes.subarray(0, count), { dataSetId, id }, crc32)) return;
     } finally {
       await handle.close();
     }
@@ -159,12 +159,12 @@ export class SegmentSet {
    * current segment. If possible, the new segment is zero-filled fast enough to be ready before the current one is
    * full. Rejects with DL_ERR_DISK_FULL if the disk is full.
    */
-  prepare(minBytes: number, spaceLeft: () => number): Promise<Segment> {
+  prepare(minBytes: number, spaceLeft: () => number): Promise<WalSegment> {
     return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, spaceLeft));
   }
 
   /** Like `prepare`, for a segment of this length. */
-  prepareExactly(length: number): Promise<Segment> {
+  prepareExactly(length: number): Promise<WalSegment> {
     return this.#inOrder(() => this.#prepare(length, length, () => 0));
   }
 
@@ -211,7 +211,7 @@ export class SegmentSet {
     return roundUpToWalBlock(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes), this.lengthMax), minBytes));
   }
 
-  async #prepare(length: number, minBytes: number, spaceLeft: () => number): Promise<Segment> {
+  async #prepare(length: number, minBytes: number, spaceLeft: () => number): Promise<WalSegment> {
     const id = Math.max(0, ...this.#used.map((s) => s.id), ...this.#spares.map((s) => s.id)) + 1;
     const fit = this.#spares.findIndex((spare) => spare.length >= minBytes && spare.length >= length / 2);
     const spare = fit < 0 ? undefined : this.#spares[fit];
@@ -222,7 +222,7 @@ export class SegmentSet {
     const { files, watch } = this.#options;
     const path = this.path(segmentFileName(record.id));
     const handle = await watch.during("opening a segment", files.open(path, { durable: true }));
-    const segment = describeSegment(this.#options, record, handle);
+    const segment = segmentFromRecord(this.#options, record, handle);
     this.#used.push(segment);
     if (spare !== undefined) this.#spares.splice(fit, 1);
     await this.#commitList([]).catch(async (error: unknown) => {
@@ -295,7 +295,7 @@ export class SegmentSet {
   async #retire(count: number, rows: readonly CheckpointChange[]): Promise<void> {
     const gone = this.#used.splice(0, count);
     const sparesBefore = this.#spares.length;
-    const removed: Segment[] = [];
+    const removed: WalSegment[] = [];
     for (const segment of gone) {
       const useful = !segment.damaged && this.#spares.length < SPARES_MAX && segment.length >= this.#nextLength(0) / 2;
       if (useful) this.#spares.push({ id: segment.id, generation: segment.generation, length: segment.length });
@@ -336,16 +336,16 @@ export class SegmentSet {
 }
 
 /**
- * Builds the in-memory `Segment` for a segment file. It starts without live entries, and is marked as damaged if there
- * is no `handle`.
+ * Builds the in-memory `WalSegment` for a segment file. It starts without live entries, and is marked as damaged if
+ * there is no `handle`.
  */
-export function describeSegment(
+export function segmentFromRecord(
   owner: { readonly crc32: Crc32; readonly dataSetId: DataSetId },
   record: SegmentRecord,
   handle: FileHandle | undefined,
-): Segment {
+): WalSegment {
   const { id, generation, length } = record;
-  const seed = segmentSeed(owner.crc32, owner.dataSetId, id, generation);
+  const seed = segmentChecksumSeed(owner.crc32, owner.dataSetId, id, generation);
   const damaged = handle === undefined;
   const empty = { liveRanges: 0, liveBytes: 0, placedBytes: 0, movedBytes: 0 };
   return { id, generation, length, seed, fileName: segmentFileName(id), handle, ...empty, damaged };

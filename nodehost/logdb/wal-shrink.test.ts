@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, create, entry, Host } from "../../test/kit/logdb/log-host.js";
-import { hardStateOf, makeSnapshot, settle } from "../testkit/logdb/support.js";
+import { hardStateOf, makeSnapshotMeta, runPendingCallbacks } from "../testkit/logdb/support.js";
 import type { WalLogDb } from "./wal-logdb.js";
 import { segmentFileName } from "./wal-segments.js";
 
@@ -18,7 +18,7 @@ async function longLog(): Promise<{ readonly host: Host; readonly db: WalLogDb }
   const db = await host.open(LONG);
   await db.append([create(A)]);
   for (let index = 1; index <= LAST; index++) await db.append([entry(A, index, 35_000)]);
-  for (let i = 0; i < 50; i++) await settle();
+  for (let i = 0; i < 50; i++) await runPendingCallbacks();
   assert.equal(host.used().length, 3);
   return { host, db };
 }
@@ -33,7 +33,7 @@ test("a log whose entries are compacted shrinks to one short segment, and stays 
   db.limitSegments(SHORT_BYTES);
   await db.shrink(SHORT_BYTES);
   await assertWhole(db, LAST);
-  const snapshot = { meta: makeSnapshot(A.shardId, LAST, 1), reset: false };
+  const snapshot = { meta: makeSnapshotMeta(A.shardId, LAST, 1), reset: false };
   await db.append([{ ...A, hardState: hardStateOf(1, LAST), snapshot, compactTo: LAST }]);
   await db.shrink(SHORT_BYTES);
   assert.equal((await host.disk.list("/wal")).length, 1);
@@ -77,8 +77,8 @@ test("shrinking keeps the last checkpoint while an append begins the next segmen
     const db = await host.open(LONG);
     await db.append([create(A)]);
     for (let index = 1; index <= 4; index++) await db.append([entry(A, index, 200_000)]);
-    for (let i = 0; i < 50; i++) await settle();
-    const snapshot = { meta: makeSnapshot(A.shardId, 4, 1), reset: false };
+    for (let i = 0; i < 50; i++) await runPendingCallbacks();
+    const snapshot = { meta: makeSnapshotMeta(A.shardId, 4, 1), reset: false };
     await db.append([{ ...A, hardState: hardStateOf(1, 4), snapshot, compactTo: 4 }]);
     const next = `/wal/${segmentFileName(host.used()[1]?.id ?? 0)}`;
     let hasBegunNext = false;
@@ -90,7 +90,7 @@ test("shrinking keeps the last checkpoint while an append begins the next segmen
     void db.shrink(1024 * KIB).catch(() => {});
     for (let i = 0; i < turns; i++) await Promise.resolve();
     void db.append([entry(A, 5, 300_000)]).catch(() => {});
-    for (let i = 0; i < 50; i++) await settle();
+    for (let i = 0; i < 50; i++) await runPendingCallbacks();
     assert.ok(hasBegunNext);
     // The write that is in flight does not reach the disk.
     host.disk.crash(() => 0);

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
 import { ManualClock } from "../../test/kit/manual-clock.js";
-import { settle } from "../testkit/logdb/support.js";
+import { runPendingCallbacks } from "../testkit/logdb/support.js";
 import { IoDeadlineWatchdog } from "./wal-watch.js";
 
 const DEADLINE_MS = 10_000;
@@ -87,7 +87,7 @@ test("a log whose host is suspended during a write accepts the end of the write,
   const append = db.append([entry(A, 3)]);
   host.clock.stall(60_000);
   await append;
-  await settle();
+  await runPendingCallbacks();
   assert.equal(host.fatal.length, 0);
   assert.ok(db.durableSequence() > last);
   await db.close();

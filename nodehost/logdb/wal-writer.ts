@@ -8,9 +8,9 @@ import type { Env, Histogram } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { LogDbMetrics } from "./port.js";
 import type { LogSpaceState } from "./types.js";
-import { type Append, measureCheckpoint, writeCheckpoint } from "./wal-batch.js";
+import { type PreparedAppend, prepareCheckpoint, writeCheckpoint } from "./wal-batch.js";
 import { FrameBuilder, FrameKind, frameLayout, roundUpToWalBlock, WAL_BLOCK_BYTES } from "./wal-format.js";
-import type { ReplicaTable, Segment, WalRange } from "./wal-replica.js";
+import type { WalBlockLocation, WalReplicaTable, WalSegment } from "./wal-replica.js";
 import type { SegmentSet } from "./wal-segments.js";
 import type { IoDeadlineWatchdog } from "./wal-watch.js";
 
@@ -39,15 +39,15 @@ const KEPT_PART = 1 / 4;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 
 /** The dependencies of a `WalWriter`, and the position in the log at which it continues after recovery. */
-export interface WriterStart {
+export interface WalWriterOptions {
   readonly env: Env;
   readonly segments: SegmentSet;
   readonly watch: IoDeadlineWatchdog;
   readonly lastSequence: number;
   /** Where to continue; undefined if the first frame needs a new segment. */
-  readonly place: { readonly segment: Segment; readonly offset: number; readonly sealed: boolean } | undefined;
+  readonly place: { readonly segment: WalSegment; readonly offset: number; readonly sealed: boolean } | undefined;
   /** A listed segment that is still empty. */
-  readonly spare: Segment | undefined;
+  readonly spare: WalSegment | undefined;
 }
 
 /** Writes frames durably to the log's current segment, and continues in a new segment when that one is full. */
@@ -55,15 +55,15 @@ export class WalWriter {
   readonly #env: Env;
   readonly #segments: SegmentSet;
   readonly #watch: IoDeadlineWatchdog;
-  readonly #table: ReplicaTable;
+  readonly #table: WalReplicaTable;
   readonly #frame: FrameBuilder;
   readonly #writeMs: Histogram;
-  #segment: Segment | undefined;
+  #segment: WalSegment | undefined;
   #offset: number;
   #sequence: number;
   #sealed: boolean;
   #lastWriteMs = 0;
-  #spare: Promise<Segment | undefined> | undefined;
+  #spare: Promise<WalSegment | undefined> | undefined;
   #prepareAfterMs = 0;
   /** True if the disk had no space for the next segment at the last attempt. */
   #noNext = false;
@@ -78,7 +78,7 @@ export class WalWriter {
   #bytesWritten = 0;
   #tookMs = 0;
 
-  constructor(start: WriterStart, table: ReplicaTable) {
+  constructor(start: WalWriterOptions, table: WalReplicaTable) {
     this.#env = start.env;
     this.#segments = start.segments;
     this.#watch = start.watch;
@@ -97,7 +97,7 @@ export class WalWriter {
     return this.#sequence;
   }
 
-  get segment(): Segment | undefined {
+  get segment(): WalSegment | undefined {
     return this.#segment;
   }
 
@@ -129,7 +129,7 @@ export class WalWriter {
   }
 
   /** Size of the append's frame. DL_ERR_PAYLOAD_TOO_BIG if it exceeds the maximum size of a frame. */
-  frameBytes(append: Append): number {
+  frameBytes(append: PreparedAppend): number {
     const { totalBytes } = frameLayout(append.recordCount, append.bodyBytes);
     if (totalBytes > FRAME_BYTES_MAX) throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `an append of ${totalBytes} bytes`);
     return totalBytes;
@@ -145,8 +145,8 @@ export class WalWriter {
    * Writes an append for which `fits` is true. The frame is built before this returns, and durable when `durable`
    * resolves.
    */
-  write(append: Append): { readonly durable: Promise<void>; readonly ranges: readonly WalRange[] } {
-    const place = { sequence: this.#sequence + 1, segment: this.#segment as Segment, offset: this.#offset };
+  write(append: PreparedAppend): { readonly durable: Promise<void>; readonly ranges: readonly WalBlockLocation[] } {
+    const place = { sequence: this.#sequence + 1, segment: this.#segment as WalSegment, offset: this.#offset };
     this.#frame.begin(append.recordCount, append.bodyBytes);
     const ranges = append.write(this.#frame, place);
     return { durable: this.#put(FrameKind.Data), ranges };
@@ -168,7 +168,7 @@ export class WalWriter {
    * space for a new segment.
    */
   async rotate(frameBytes: number): Promise<void> {
-    const checkpoint = measureCheckpoint(this.#table);
+    const checkpoint = prepareCheckpoint(this.#table);
     const need = checkpoint.totalBytes + frameBytes;
     this.#rotating = true;
     const spare = await this.#spare;
@@ -183,7 +183,7 @@ export class WalWriter {
    * Continues in a new segment of about this length, if that saves disk space. On DL_ERR_DISK_FULL nothing has changed.
    */
   async shorten(bytes: number): Promise<void> {
-    const checkpoint = measureCheckpoint(this.#table);
+    const checkpoint = prepareCheckpoint(this.#table);
     const length = Math.max(bytes, checkpoint.totalBytes * 8);
     const spare = await this.#spare;
     if (Math.max(this.#segment?.length ?? 0, spare?.length ?? 0) <= 2 * length) return;
@@ -193,7 +193,7 @@ export class WalWriter {
     await this.#continueIn(segment, checkpoint);
   }
 
-  async #continueIn(segment: Segment, checkpoint: ReturnType<typeof measureCheckpoint>): Promise<void> {
+  async #continueIn(segment: WalSegment, checkpoint: ReturnType<typeof prepareCheckpoint>): Promise<void> {
     if (this.#stopped) throw new Error("the log has failed");
     writeCheckpoint(this.#frame, checkpoint);
     this.#segment = segment;
@@ -247,7 +247,7 @@ export class WalWriter {
   }
 
   /** Creates a segment with space for `bytes`, at full speed. Fails immediately if the disk was full a moment ago. */
-  async #prepareNow(bytes: number): Promise<Segment> {
+  async #prepareNow(bytes: number): Promise<WalSegment> {
     if (this.#env.now() < this.#prepareAfterMs) throw new OpError("DL_ERR_DISK_FULL", "no room for a new segment");
     try {
       const used = bytes + SEAL_BYTES;
@@ -260,7 +260,7 @@ export class WalWriter {
 
   /** Writes the frame that was built in `#frame` to the segment, after the previous frame. */
   async #put(kind: FrameKind): Promise<void> {
-    const segment = this.#segment as Segment;
+    const segment = this.#segment as WalSegment;
     const sequence = this.#sequence + 1;
     const startBlock = this.#offset / WAL_BLOCK_BYTES;
     const bytes = this.#frame.finish({ kind, sequence, startBlock, segment });

@@ -6,7 +6,7 @@
 import { Access } from "../../shared/access/index.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { SlotMap } from "../../shared/client/shards/slot-map.js";
-import { slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -26,7 +26,7 @@ interface Connection {
 }
 
 /** The client with which a host calls objects in any shard of its deployment. It connects on first use. */
-export class HostPeers implements ObjectPeers {
+export class HostObjectClient implements ObjectPeers {
   readonly #host: OwnHost;
   readonly #closed = new AbortController();
   #opening: Promise<Connection> | undefined;
@@ -40,7 +40,7 @@ export class HostPeers implements ObjectPeers {
     if (this.#host.options.master === undefined) return from;
     // A failed connection is ignored here: the caller retries, and logs if it keeps failing.
     if (this.#connection === undefined) this.connection().catch(() => {});
-    return this.#connection?.slots.beside(from, slotOf(key));
+    return this.#connection?.slots.beside(from, hashKeyToSlot(key));
   }
 
   call(call: ObjectCall, options: ClientCallOptions): Promise<ObjectAnswer> {

@@ -9,10 +9,10 @@ import { createFallbackLogger, isDefaultLogger } from "../../shared/env/fallback
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { invalid, mismatch } from "../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkWholeNumber } from "../../shared/objects/collection.js";
-import { createOperationCaller } from "../../shared/objects/operations.js";
+import { createShardOperationCaller } from "../../shared/objects/operations.js";
 import type {
   CallBatch,
   ObjectAnswer,
@@ -21,16 +21,16 @@ import type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
-import { isOperationCall } from "../../shared/objects/port.js";
-import { checkEmptyContext, emptyContext } from "../../shared/patches/empty-context.js";
+import { isShardOperationCall } from "../../shared/objects/port.js";
+import { checkEmptyAsyncContext, createEmptyAsyncContext } from "../../shared/patches/empty-context.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import { type OperationHostDeps, runOnHost } from "./admin/shard-operations.js";
+import { type OperationHostDeps, runHostOperation } from "./admin/shard-operations.js";
 import { createSplitHooks } from "./admin/split-requests.js";
 import { type MethodNames, RolloutDetector, UnknownMethod } from "./calls/rollout.js";
-import { HostPeers } from "./host-peers.js";
+import { HostObjectClient } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
 import type { ObjectHost } from "./object-host.js";
@@ -40,8 +40,8 @@ import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
-import { WITHDRAW_MS } from "./run/runner-election.js";
-import { UnsentRequeues } from "./run/unsent-requeues.js";
+import { WITHDRAW_VERSIONS_MAX_MS } from "./run/runner-election.js";
+import { InterruptedAttemptsFile } from "./run/unsent-requeues.js";
 import { Watchdog } from "./run/watchdog.js";
 import { ShardMachine } from "./state/machine.js";
 
@@ -95,7 +95,7 @@ function openNote(dataDir: string, { random }: Env): CrashMarker {
 function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachMax"): number | undefined {
   const bound = options[name];
   if (bound === undefined || (Number.isSafeInteger(bound) && bound >= 1)) return bound;
-  throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
+  throw invalidArgument(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
 /** Returns `env` with a logger that somebody reads: the fallback logger, unless the application has passed its own. */
@@ -106,7 +106,7 @@ function withReadLogger(env: Env): Env {
 function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | undefined {
   if (onError === undefined) return undefined;
   if (typeof onError === "function") return guardErrorHandler(onError, env);
-  throw invalid(mismatch("onError", onError, "a function"));
+  throw invalidArgument(describeMismatch("onError", onError, "a function"));
 }
 
 class HostObjects implements ObjectCalls {
@@ -130,7 +130,7 @@ class HostObjects implements ObjectCalls {
    * An empty async context for batches of calls, which would otherwise inherit the context of the caller that opened
    * their stream.
    */
-  readonly #context = emptyContext();
+  readonly #context = createEmptyAsyncContext();
   #isClosed = false;
 
   constructor(host: ObjectHost, options: ObjectCallsOptions) {
@@ -145,7 +145,7 @@ class HostObjects implements ObjectCalls {
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     const env = envOf(host);
-    checkEmptyContext();
+    checkEmptyAsyncContext();
     // Detach the timers from any caller's async context: commands, tasks and effects run in timer callbacks, and one
     // callback serves many callers.
     this.#env = { ...env, timers: detachedTimers(env.timers) };
@@ -153,8 +153,8 @@ class HostObjects implements ObjectCalls {
     const onError = handlerOf(options, loud);
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
-    const peers = new HostPeers(host);
-    const unsent = new UnsentRequeues(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
+    const peers = new HostObjectClient(host);
+    const unsent = new InterruptedAttemptsFile(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.splits = createSplitHooks(host, (shardId) => this.#replicas.get(host.machineOf(shardId))?.backlog());
     this.#marker = marker;
@@ -179,7 +179,7 @@ class HostObjects implements ObjectCalls {
       others: () => host.registry?.apiAddresses().filter((address) => address !== host.apiAddress) ?? [],
       ask: async (address, app, timeoutMs) => {
         const other = (await peers.connection()).shards.host(address);
-        return await createOperationCaller((call) => other.callObject(call, { timeoutMs }))(0, "methods", { app });
+        return await createShardOperationCaller((call) => other.callObject(call, { timeoutMs }))(0, "methods", { app });
       },
     });
     this.#peers = options.peers ?? peers;
@@ -198,7 +198,7 @@ class HostObjects implements ObjectCalls {
 
   call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
     try {
-      const own = isOperationCall(call) ? runOnHost(this.#operated, call) : undefined;
+      const own = isShardOperationCall(call) ? runHostOperation(this.#operated, call) : undefined;
       return own === undefined ? this.#replica(call.shardId).calls.call(call, options) : Promise.resolve(own);
     } catch (error) {
       return Promise.reject(error);
@@ -246,7 +246,7 @@ class HostObjects implements ObjectCalls {
   }
 
   withdrawVersions(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined {
-    if (Math.min(timeoutMs, this.#finishMs) < WITHDRAW_MS) return undefined;
+    if (Math.min(timeoutMs, this.#finishMs) < WITHDRAW_VERSIONS_MAX_MS) return undefined;
     const withdrawals = [...this.#replicas.values()].flatMap((replica) => replica.withdraw(effects) ?? []);
     return withdrawals.length === 0 ? undefined : Promise.all(withdrawals);
   }
@@ -359,7 +359,7 @@ class HostObjects implements ObjectCalls {
 
 /** Wraps timers so that their callbacks do not inherit the async context of the code that sets them. */
 function detachedTimers(timers: Timers): Timers {
-  const context = emptyContext();
+  const context = createEmptyAsyncContext();
   return {
     soon: (call) => context.runInAsyncScope(timers.soon, timers, call),
     after: (delayMs, call) => context.runInAsyncScope(timers.after, timers, delayMs, call),

@@ -3,7 +3,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
 import { ObjectMachine } from "./state/machine.js";
-import { SlotCache } from "./table/slot-cache.js";
+import { TableCache } from "./table/slot-cache.js";
 
 /**
  * Creates the state machines of one app. This interface hides their classes. Exposing the classes would make the
@@ -19,8 +19,8 @@ export function createStateMachineFactories(
   definitions: ReadonlyMap<string, ObjectDefinition>,
   cacheBytes: number,
 ): StateMachineFactories {
-  const cache = new SlotCache(cacheBytes, cacheBytes);
-  const decoded = new SlotCache(LIMITS.objectCacheBytes);
+  const cache = new TableCache(cacheBytes, cacheBytes);
+  const decoded = new TableCache(LIMITS.objectCacheBytes);
   // Rewrite one file at a time, because concurrent rewrites would need disk space for all their copies.
   const inTurn = createRewriteQueue();
   return {

@@ -6,21 +6,21 @@
 import type { ErrorCode } from "../../shared/errors.js";
 import { CallScheduler } from "../../shared/scheduling/call-slices.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { Admission } from "./calls/admission.js";
+import { CallAdmission } from "./calls/admission.js";
 import { Calls } from "./calls/calls.js";
-import { Reads } from "./calls/reads.js";
+import { ObjectReads } from "./calls/reads.js";
 import type { MethodNames } from "./calls/rollout.js";
-import { SplitCalls } from "./calls/split-calls.js";
+import { SplitCallForwarder } from "./calls/split-calls.js";
 import { EffectObjectCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
-import { type ObjectShardStats, ShardGauge } from "./metrics/shard-figures.js";
+import { ObjectShardMeter, type ObjectShardStats } from "./metrics/shard-figures.js";
 import type { Application } from "./run/application.js";
 import { BlockedTasks } from "./run/backpressure.js";
 import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
 import { Executor } from "./run/executor.js";
 import { mayRun } from "./run/gate.js";
-import { publicNames } from "./run/method.js";
+import { publicMethodNames } from "./run/method.js";
 import { MethodCounters, type MethodRunCounts } from "./run/method-counters.js";
 import type { ReplicaPort } from "./run/replica-port.js";
 import { RunnerElection } from "./run/runner-election.js";
@@ -29,8 +29,8 @@ import { OutboxSender } from "./tasks/courier.js";
 import { Expirer } from "./tasks/expirer.js";
 import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
-import { Maintenance } from "./tasks/maintenance.js";
-import { Scheduler } from "./tasks/scheduler.js";
+import { ShardMaintenanceJob } from "./tasks/maintenance.js";
+import { TaskScheduler } from "./tasks/scheduler.js";
 import { ShardClock } from "./tasks/shard-clock.js";
 
 function partsOf(replica: ReplicaPort, application: Application, marker: CrashMarker | undefined) {
@@ -52,13 +52,13 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const expirer = new Expirer(running, application.effects);
   const expiry = new ExpiryWaits(replica, election, expirer);
   const executor = new Executor(running, { election, application, courier, crashGuard, counters, expiry, slices });
-  const scheduler = new Scheduler(running, { election, executor, crashGuard, waiting, expirer });
-  const maintenance = new Maintenance(replica, election, application);
+  const scheduler = new TaskScheduler(running, { election, executor, crashGuard, waiting, expirer });
+  const maintenance = new ShardMaintenanceJob(replica, election, application);
 
   // Calls and operations.
-  const splitCalls = new SplitCalls(replica);
-  const admission = new Admission(replica, application, counters);
-  const reads = new Reads(replica, { application, admission, counters, expiry, splitCalls, slices });
+  const splitCalls = new SplitCallForwarder(replica);
+  const admission = new CallAdmission(replica, application, counters);
+  const reads = new ObjectReads(replica, { application, admission, counters, expiry, splitCalls, slices });
   const delays = () => [...courier.delays(), ...scheduler.delays()];
   const operated = { replica, application, inbox, expiry, reads, delays };
   const calls = new Calls(replica, { admission, election, executor, reads, expiry, splitCalls, operated, slices });
@@ -68,7 +68,7 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
   const called = () => expirer.calledEffects();
   const effects = new EffectRunner(running, { election, application, crashGuard, inside, counters, called, slices });
 
-  const gauge = new ShardGauge(replica, { scheduler, courier, effects, waiting, splitCalls });
+  const gauge = new ObjectShardMeter(replica, { scheduler, courier, effects, waiting, splitCalls });
   election.drive([scheduler.job, courier.job, clock.job, maintenance.job, effects.job]);
   const ofTasks = { courier, expirer, expiry, executor, scheduler, maintenance, effects };
   return { election, crashGuard, counters, gauge, splitCalls, admission, reads, calls, ...ofTasks };
@@ -78,8 +78,8 @@ function partsOf(replica: ReplicaPort, application: Application, marker: CrashMa
 export class ObjectReplica {
   readonly shardId: ShardId;
   readonly calls: Calls;
-  readonly reads: Reads;
-  readonly admission: Admission;
+  readonly reads: ObjectReads;
+  readonly admission: CallAdmission;
   readonly #replica: ReplicaPort;
   readonly #parts: ReturnType<typeof partsOf>;
 
@@ -187,7 +187,7 @@ export class ObjectReplica {
 
   methodNames(): MethodNames {
     const all = [...this.#replica.machine.definitions.values()];
-    return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
+    return new Map(all.map((definition) => [definition.name, new Set(publicMethodNames(definition))]));
   }
 
   /**

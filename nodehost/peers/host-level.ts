@@ -10,9 +10,9 @@ import type { Env } from "../../shared/env/env.js";
 import { oncePerMinute } from "../../shared/env/line-budget.js";
 import { errorText } from "../../shared/errors.js";
 import {
-  FEATURE_LEVEL,
+  FEATURE_LEVEL_MAX,
   FEATURE_LEVEL_MIN,
-  FIRST_LEVEL_REQUIRING_HOSTS,
+  FIRST_LEVEL_NEEDING_ALL_HOSTS,
   newerVersionNeededMessage,
   versionOfLevel,
 } from "../../shared/types/features.js";
@@ -54,10 +54,10 @@ export class HostFeatureLevel {
   /** Returns the feature level that all replicas of a shard are known to support. `replica` is this host's replica. */
   of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
     if (this.#options.hasMasters)
-      return Math.max(this.#stored.levelInForce, Math.min(this.#told, FIRST_LEVEL_REQUIRING_HOSTS - 1));
+      return Math.max(this.#stored.levelInForce, Math.min(this.#told, FIRST_LEVEL_NEEDING_ALL_HOSTS - 1));
     // A joining replica does not know the members yet.
     if (replica === undefined || replica.membership.voters.size === 0) return FEATURE_LEVEL_MIN;
-    let level = FEATURE_LEVEL;
+    let level = FEATURE_LEVEL_MAX;
     for (const [replicaId, target] of membersOf(replica.membership)) {
       if (replicaId !== replica.replicaId) level = Math.min(level, this.peers.of(target) ?? FEATURE_LEVEL_MIN);
     }
@@ -68,10 +68,10 @@ export class HostFeatureLevel {
    * Adopts the deployment's feature level from a master's reply. Resolves when it is durable, or storing it has failed.
    */
   learn(level: number): Promise<void> {
-    if (level > FEATURE_LEVEL && this.#mayLog("newer")) {
+    if (level > FEATURE_LEVEL_MAX && this.#mayLog("newer")) {
       this.#options.env.logger.error({ error: newerVersionNeededMessage(level) }, "other hosts refuse this host");
     }
-    this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL));
+    this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL_MAX));
     return this.#raise(this.#told, this.#told);
   }
 
@@ -89,7 +89,7 @@ export class HostFeatureLevel {
   #raise(featureLevel: number, levelInForce: number): Promise<void> {
     const stored = this.#stored;
     const isNew = featureLevel > stored.featureLevel || levelInForce > stored.levelInForce;
-    if (!isNew || featureLevel < FIRST_LEVEL_REQUIRING_HOSTS || this.#isClosed) return Promise.resolve();
+    if (!isNew || featureLevel < FIRST_LEVEL_NEEDING_ALL_HOSTS || this.#isClosed) return Promise.resolve();
     this.#wanted = {
       featureLevel: Math.max(this.#wanted.featureLevel, featureLevel),
       levelInForce: Math.max(this.#wanted.levelInForce, levelInForce),

@@ -33,7 +33,7 @@ import type { PeerConnectivityCheck } from "./peer-contacts.js";
 export const REFUSED_DIRECTORY_ADVICE =
   "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
 
-export interface PeerGateOptions {
+export interface PeerMessageFilterOptions {
   readonly env: Env;
   readonly engine: Engine;
   readonly peers: PeerRegister;
@@ -44,8 +44,8 @@ export interface PeerGateOptions {
 }
 
 /** Filters the handshakes and messages of other hosts before the engine gets them. */
-export class PeerGate implements TransportHandler {
-  readonly #options: PeerGateOptions;
+export class PeerMessageFilter implements TransportHandler {
+  readonly #options: PeerMessageFilterOptions;
   /** Messages of peers whose incarnation is not durably recorded yet. */
   readonly #held = new Map<HostId, { readonly from: Hello; readonly messages: readonly WireMessage[] }[]>();
   readonly #refusedPeers: Counter;
@@ -53,7 +53,7 @@ export class PeerGate implements TransportHandler {
   readonly #twins = new Set<string>();
   readonly #mayLog: (kind: string) => boolean;
 
-  constructor(options: PeerGateOptions) {
+  constructor(options: PeerMessageFilterOptions) {
     this.#options = options;
     this.#mayLog = oncePerMinute(options.env.now);
     this.#moved = new HostMoveVerifier(options.env, options.transport);

@@ -3,7 +3,7 @@
  * a connection is open, so it is checked for every message, not only in the handshake.
  */
 import { OpError } from "../../shared/errors.js";
-import { type Build, FEATURE_LEVEL, UNREPORTED_BUILD, versionOfLevel } from "../../shared/types/features.js";
+import { type Build, FEATURE_LEVEL_MAX, UNREPORTED_BUILD, versionOfLevel } from "../../shared/types/features.js";
 import type { HostId, Target } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
 import type { TransportFactory } from "../transport/index.js";
@@ -59,7 +59,12 @@ export class PeerFeatureLevels {
   /** The version, feature levels and start time that this process reports in a handshake. */
   build(): HelloBuild {
     const { startedAtMs } = this.#rules;
-    return { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel: this.#rules.requiredLevel(), startedAtMs };
+    return {
+      version: VERSION,
+      featureLevel: FEATURE_LEVEL_MAX,
+      requiredLevel: this.#rules.requiredLevel(),
+      startedAtMs,
+    };
   }
 
   /** Level of a peer in its last handshake; undefined if there was none. */

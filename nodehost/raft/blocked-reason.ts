@@ -7,7 +7,7 @@ import { isWitnessSnapshot, type LogAheadMessage, type Message, MessageType } fr
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
-import type { Leaderless, RaftStatus } from "./types.js";
+import type { LeaderlessStatus, RaftStatus } from "./types.js";
 
 /**
  * Tells a candidate that this replica's log is more up to date than the candidate's. Sent together with the refusal of
@@ -42,7 +42,11 @@ export function recordVoteResponse(s: RaftState, { type, from }: Message): void 
  * Returns the time since which this replica has known no leader, and the time of each voter's last answer. Undefined
  * while a leader is known.
  */
-export function leaderless({ leaderId, leaderlessSinceMs: sinceMs, answeredMs }: RaftState): Leaderless | undefined {
+export function leaderlessStatusOf({
+  leaderId,
+  leaderlessSinceMs: sinceMs,
+  answeredMs,
+}: RaftState): LeaderlessStatus | undefined {
   return leaderId === 0 ? { sinceMs, answeredMs: new Map(answeredMs) } : undefined;
 }
 

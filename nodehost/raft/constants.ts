@@ -2,13 +2,13 @@
 import { LIMITS } from "../../shared/limits.js";
 
 /** Highest term, lineage and index accepted from a peer. Far enough below 2^53 that additions to them stay exact. */
-export const COUNTER_MAX = 2 ** 52;
+export const RAFT_COUNTER_MAX = 2 ** 52;
 /** Approximate maximum size of `Output.committed`; further entries follow with the next outputs. */
-export const COMMITTED_BYTES_MAX = 4 * 1024 * 1024;
+export const OUTPUT_COMMITTED_BYTES_MAX = 4 * 1024 * 1024;
 /** Default of `RaftConfig.busyBytesMax`. */
-export const BUSY_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;
+export const DEFAULT_BUSY_LOG_BYTES_MAX = 2 * LIMITS.proposalQueueBytesMax;
 /** Maximum number of messages that wait until the current term is durable. */
-export const WAITING_MESSAGES_MAX = 1024;
+export const DEFERRED_MESSAGES_MAX = 1024;
 /** Maximum number of unconfirmed heartbeat rounds for ReadIndex. Further reads wait until a new round can start. */
 export const READ_ROUNDS_MAX = 64;
 /**
@@ -17,7 +17,7 @@ export const READ_ROUNDS_MAX = 64;
  */
 export const READ_REQUESTS_MAX = LIMITS.readIndexQueueMax;
 /** Maximum size of `noticesSentMs`, the map that rate-limits RemovedNotice and Superseded messages. */
-export const NOTICES_MAX = 1024;
+export const NOTICE_RECIPIENTS_MAX = 1024;
 /**
  * Heartbeat interval, in election timeouts, of a leader that has lost contact with its quorum but does not step down. A
  * follower's randomized timeout is at most 2 election timeouts. This interval must be longer, so that a follower times

@@ -1,7 +1,7 @@
 /**
  * Handles every incoming message in a fixed order: range check, removal notices, removed senders, lineage, term, and
- * then the handler in `ROLE_TABLE`. The table has a cell for every role and message type; the compiler reports a
- * missing one.
+ * then the handler in `MESSAGE_HANDLERS_BY_ROLE`. The table has a cell for every role and message type; the compiler
+ * reports a missing one.
  */
 import {
   type CommitNewsMessage,
@@ -44,7 +44,7 @@ import {
 } from "./election.js";
 import { handleHeartbeat, handleInstallSnapshot, handleReplicate } from "./follower.js";
 import { handleLeaseAsk, handleLeaseGrant, isBoundByLease } from "./lease.js";
-import { handleNotice, isFromRemoved, isOutdatedLineage } from "./membership.js";
+import { handleRemovalNotice, isFromRemoved, isOutdatedLineage } from "./membership.js";
 import { handleMemoryReport } from "./memory-limit.js";
 import { handleLatePropose, handlePropose, handleProposeDropped } from "./proposals.js";
 import { endsQuiescence, handleQuiesce, wake } from "./quiesce.js";
@@ -93,8 +93,8 @@ const ALL: Pick<Row, 1 | 3 | 13 | 15 | 16 | 18 | 26 | 27> = {
   [MessageType.Vote]: handleVote,
   [MessageType.ProposeDropped]: handleProposeDropped,
   [MessageType.ProposeRefused]: handleProposeDropped,
-  [MessageType.RemovedNotice]: handleNotice,
-  [MessageType.Superseded]: handleNotice,
+  [MessageType.RemovedNotice]: handleRemovalNotice,
+  [MessageType.Superseded]: handleRemovalNotice,
   [MessageType.LogAhead]: handleLogAhead,
   [MessageType.CommitNews]: handleCommitNews,
 };
@@ -119,7 +119,7 @@ const FOLLOWER: Row = {
 };
 
 /** Handler per role and message type. Exported for the test that checks every cell. */
-export const ROLE_TABLE: Readonly<Record<RaftRole, Row>> = {
+export const MESSAGE_HANDLERS_BY_ROLE: Readonly<Record<RaftRole, Row>> = {
   follower: FOLLOWER,
   preCandidate: {
     ...FOLLOWER,
@@ -165,7 +165,7 @@ export function receive(s: RaftState, m: Message): void {
     return;
   }
   if (m.type === MessageType.RemovedNotice || m.type === MessageType.Superseded) {
-    if (!s.membership.removed.has(m.from)) handleNotice(s, m);
+    if (!s.membership.removed.has(m.from)) handleRemovalNotice(s, m);
     return;
   }
   if (isFromRemoved(s, m) || isOutdatedLineage(s, m)) return;
@@ -176,7 +176,7 @@ export function receive(s: RaftState, m: Message): void {
   if (s.leaderId === 0) recordVoteResponse(s, m);
   if (s.quiesced && endsQuiescence(s, m)) wake(s);
   if (!passesTermRule(s, m)) return;
-  call(s, ROLE_TABLE[s.role], m.type, m);
+  call(s, MESSAGE_HANDLERS_BY_ROLE[s.role], m.type, m);
 }
 
 function call<T extends MessageType>(

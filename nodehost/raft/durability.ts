@@ -5,7 +5,7 @@
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
 import { sendPendingVote, tallyVotes, voteIsDurable } from "./election.js";
-import { ackIndex, sendPendingAck } from "./follower.js";
+import { pendingAckIndex, sendPendingAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";
 import { sendDeferredMessages } from "./send.js";
 import type { RaftState } from "./state.js";
@@ -41,7 +41,7 @@ export function takeUpdate(s: RaftState): RaftUpdate | undefined {
 }
 
 /** Handles the confirmation of the log store that all updates up to `sequence` are durable. */
-export function persisted(s: RaftState, sequence: number): void {
+export function handleUpdatesPersisted(s: RaftState, sequence: number): void {
   const write = s.log.persisted(sequence);
   if (write === undefined) return;
   s.durableTerm = write.term;
@@ -61,8 +61,8 @@ export function persisted(s: RaftState, sequence: number): void {
 }
 
 /** True if a pending vote or acknowledgement can be sent, because the state that it confirms is now durable. */
-export function durableResponseDue(s: RaftState): boolean {
-  return (s.owedVote !== 0 && voteIsDurable(s)) || ackIndex(s) !== undefined;
+export function isDurableResponseDue(s: RaftState): boolean {
+  return (s.owedVote !== 0 && voteIsDurable(s)) || pendingAckIndex(s) !== undefined;
 }
 
 /** Sends the pending vote and acknowledgement, provided that the state that they confirm is durable. */

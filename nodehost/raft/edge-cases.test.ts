@@ -9,7 +9,12 @@ import { describeMessage } from "../../test/kit/raft/describe.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { heartbeatOf, netOfDisks, replicateOf, voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
-import { BUSY_BYTES_MAX, NOTICES_MAX, SNAPSHOT_WAIT_TIMEOUTS, WAITING_MESSAGES_MAX } from "./constants.js";
+import {
+  DEFAULT_BUSY_LOG_BYTES_MAX,
+  DEFERRED_MESSAGES_MAX,
+  NOTICE_RECIPIENTS_MAX,
+  SNAPSHOT_WAIT_TIMEOUTS,
+} from "./constants.js";
 
 function led(config = {}): Net {
   const net = new Net({ voters: [1, 2, 3], config });
@@ -28,7 +33,7 @@ function following(): Net {
 
 /** A block larger than the memory limit for unapplied entries, without the cost of real entries. */
 function hugeBlock(index: number, term: number): EntryBlock {
-  const bytes = new Uint8Array(BUSY_BYTES_MAX + 1);
+  const bytes = new Uint8Array(DEFAULT_BUSY_LOG_BYTES_MAX + 1);
   return new EntryBlock(bytes, term, false, { index, count: 1 }, { first: index, last: index });
 }
 
@@ -113,10 +118,10 @@ test("messages that wait for a slow disk are bounded; a dropped proposal is repo
   node.slowDisk = true;
   net.nowMs += 2 * T;
   net.deliver(heartbeatOf([3, 2, term + 1]));
-  for (let i = 0; i < WAITING_MESSAGES_MAX; i++) net.deliver(heartbeatOf([3, 2, term + 1]));
+  for (let i = 0; i < DEFERRED_MESSAGES_MAX; i++) net.deliver(heartbeatOf([3, 2, term + 1]));
   net.propose(2, "a");
   net.step(node);
-  assert.equal(inspect(node.raft).waitingMessages, WAITING_MESSAGES_MAX);
+  assert.equal(inspect(node.raft).waitingMessages, DEFERRED_MESSAGES_MAX);
   assert.deepEqual(
     node.dropped.map((d) => d.reason),
     ["busy"],
@@ -124,7 +129,7 @@ test("messages that wait for a slow disk are bounded; a dropped proposal is repo
 });
 
 test("removal notices reach more removed members than are remembered", () => {
-  const removed = new Set(Array.from({ length: NOTICES_MAX + 1 }, (_, i) => 100 + i));
+  const removed = new Set(Array.from({ length: NOTICE_RECIPIENTS_MAX + 1 }, (_, i) => 100 + i));
   const net = new Net({ voters: [] });
   net.add(1, membershipOf([1, 2, 3], { removed }));
   for (const from of removed) net.deliver(heartbeatOf([from, 1, 5]));

@@ -25,7 +25,7 @@ import { canDecodeConfigChanges } from "./validate.js";
  * Accepts the sender as the leader of the current term. Returns false if another replica is already known as the leader
  * of this term.
  */
-export function follow(s: RaftState, leaderId: ReplicaId): boolean {
+export function acceptLeader(s: RaftState, leaderId: ReplicaId): boolean {
   if (s.leaderId !== 0 && s.leaderId !== leaderId) {
     s.counters.contradictory += 1;
     return false;
@@ -39,7 +39,7 @@ export function follow(s: RaftState, leaderId: ReplicaId): boolean {
 }
 
 export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
-  if (!follow(s, m.from)) return;
+  if (!acceptLeader(s, m.from)) return;
   s.log.commitTo(Math.min(m.commit, s.verified));
   sendHeartbeatResp(s, m.from, m.round);
   reportMemory(s);
@@ -50,7 +50,7 @@ export function handleHeartbeat(s: RaftState, m: HeartbeatMessage): void {
 }
 
 export function handleReplicate(s: RaftState, m: ReplicateMessage): void {
-  if (!follow(s, m.from)) return;
+  if (!acceptLeader(s, m.from)) return;
   const { log } = s;
   if (m.prevIndex > log.last || (m.prevIndex >= log.commit && s.termAt(m.prevIndex) !== m.prevTerm)) {
     if (m.prevIndex <= log.commit) s.counters.contradictory += 1;
@@ -106,7 +106,7 @@ function reject(s: RaftState, m: ReplicateMessage): void {
 }
 
 /** Index to acknowledge; undefined if there is nothing new for the leader. */
-export function ackIndex(s: RaftState): Index | undefined {
+export function pendingAckIndex(s: RaftState): Index | undefined {
   if (!s.ackOwed || s.leaderId === 0 || s.durableTerm !== s.term) return undefined;
   const index = Math.min(s.log.durable, s.verified);
   return index >= s.verified || index > s.ackedIndex ? index : undefined;
@@ -114,7 +114,7 @@ export function ackIndex(s: RaftState): Index | undefined {
 
 /** Acknowledges all durable entries with one message. */
 export function sendPendingAck(s: RaftState): void {
-  const index = ackIndex(s);
+  const index = pendingAckIndex(s);
   if (index === undefined) return;
   s.ackOwed = index < s.verified;
   s.ackedIndex = index;
@@ -144,7 +144,7 @@ function sendAck(s: RaftState, index: Index): void {
 export function handleInstallSnapshot(s: RaftState, m: InstallSnapshotMessage): void {
   const { snapshot: meta } = m;
   const { log } = s;
-  if (!follow(s, m.from)) return;
+  if (!acceptLeader(s, m.from)) return;
   s.ackOwed = true;
   if (meta.index <= log.commit || meta.membership.lineage < s.membership.lineage) {
     s.counters.snapshotsRejected += 1;

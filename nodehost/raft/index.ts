@@ -1,7 +1,7 @@
 /** Public interface of nodehost/raft, the pure Raft core of one replica. */
 
 export { blockedReasonText } from "./blocked-reason.js";
-export { quorumOf } from "./quorum.js";
+export { quorumSizeOf } from "./quorum.js";
 export { Raft } from "./raft.js";
 export { isFirstWitness } from "./reconfig.js";
 export type * from "./types.js";

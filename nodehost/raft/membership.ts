@@ -14,13 +14,13 @@ import {
 } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
-import { NOTICES_MAX } from "./constants.js";
+import { NOTICE_RECIPIENTS_MAX } from "./constants.js";
 import { campaignIfAsked, tallyVotes } from "./election.js";
 import { transferAfterRemoval } from "./leaving.js";
 import { recheckPromotions } from "./promotion.js";
-import { confirmRounds } from "./readindex.js";
+import { confirmReadRounds } from "./readindex.js";
 import { maybeCommit } from "./replication.js";
-import { addPeers, becomeFollower, resetElectionTimer } from "./roles.js";
+import { becomeFollower, resetElectionTimer, trackNewPeers } from "./roles.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 import { abortTransferIfTargetRemoved } from "./transfer.js";
@@ -55,12 +55,12 @@ export function refreshMembership(s: RaftState): void {
   if (s.role === "leader") {
     for (const id of s.peers.keys()) if (roleOf(membership, id) === undefined) s.peers.delete(id);
     for (const id of s.forwardedSeen.keys()) if (roleOf(membership, id) === undefined) s.forwardedSeen.delete(id);
-    addPeers(s);
+    trackNewPeers(s);
     s.activeMs = s.nowMs;
     abortTransferIfTargetRemoved(s);
     recheckPromotions(s);
     maybeCommit(s);
-    confirmRounds(s);
+    confirmReadRounds(s);
   } else {
     tallyVotes(s);
   }
@@ -75,7 +75,7 @@ export function configChangeApplied(s: RaftState, index: Index, membership: Memb
 }
 
 /** Called when the state machine has restored the snapshot `meta`. */
-export function restored(s: RaftState, meta: SnapshotMeta): void {
+export function handleSnapshotRestored(s: RaftState, meta: SnapshotMeta): void {
   if (s.restoring !== undefined && meta.index >= s.restoring.index) {
     s.restoring = undefined;
     // Acknowledge now: the leader promotes this member only after it learns that the snapshot is restored.
@@ -122,7 +122,7 @@ export function isOutdatedLineage(s: RaftState, m: Message): boolean {
  * Handles a notice that this replica was removed, or that its lineage is outdated. A notice counts only if it comes
  * from a member. The notice's term does not matter, and a notice is never answered.
  */
-export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededMessage): void {
+export function handleRemovalNotice(s: RaftState, m: RemovedNoticeMessage | SupersededMessage): void {
   if (m.lineage < s.lineage || roleOf(s.membership, m.from) === undefined) return;
   if (m.lineage > s.lineage) s.removed = "superseded";
   else if (m.type === MessageType.RemovedNotice) s.removed ??= "removed";
@@ -135,7 +135,7 @@ export function handleNotice(s: RaftState, m: RemovedNoticeMessage | SupersededM
 function mayNotify(s: RaftState, to: ReplicaId): boolean {
   const sentMs = s.noticesSentMs.get(to);
   if (sentMs !== undefined && s.nowMs - sentMs < s.config.electionTimeoutMs) return false;
-  if (s.noticesSentMs.size >= NOTICES_MAX) s.noticesSentMs.clear();
+  if (s.noticesSentMs.size >= NOTICE_RECIPIENTS_MAX) s.noticesSentMs.clear();
   s.noticesSentMs.set(to, s.nowMs);
   return true;
 }

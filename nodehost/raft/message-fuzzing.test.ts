@@ -6,13 +6,13 @@ import {
   type BlockBody,
   EntryBlock,
   EntryType,
-  metadataBody,
-  openBody,
+  parseForwardedBlockBody,
   sealBlock,
-  singleEntryBody,
+  singleEntryBlockBody,
+  witnessBlockBody,
 } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
-import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/raft/message.js";
+import { type Message, MessageType, PROPOSAL_REFUSAL_REASONS } from "../../shared/raft/message.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { checkInvariants, inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
@@ -35,14 +35,14 @@ const command = fc.oneof(fc.constant(change), fc.uint8Array({ maxLength: 40 }));
 const body = fc.tuple(fc.integer({ min: 0, max: 2 }), key, command).map(([type, k, cmd]) => {
   const entryType = Object.values(EntryType)[type] ?? EntryType.Noop;
   const plain = { replicaId: 2, incarnation: 1, sequence: Number.isSafeInteger(k.sequence) ? Math.abs(k.sequence) : 0 };
-  return singleEntryBody(entryType, plain, cmd);
+  return singleEntryBlockBody(entryType, plain, cmd);
 });
 
 const place = (b: BlockBody, firstIndex: number, term: number): EntryBlock =>
-  sealBlock(openBody(b.bytes), { shardId: SHARD, firstIndex, term });
+  sealBlock(parseForwardedBlockBody(b.bytes), { shardId: SHARD, firstIndex, term });
 /** The block in the form that witnesses get. */
 const reduced = (data: EntryBlock): EntryBlock =>
-  sealBlock(metadataBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
+  sealBlock(witnessBlockBody(data), { shardId: SHARD, firstIndex: data.baseIndex, term: data.term });
 
 const block = fc.tuple(body, small, small, fc.integer({ min: 0, max: 9 })).map(([b, index, term, skew]) => {
   const sealed = place(b, index, term);
@@ -104,7 +104,7 @@ const message: fc.Arbitrary<Message> = fc
     count: number,
     bytes: number,
     promiseMs: number,
-    reason: fc.constantFrom(...REFUSAL_REASONS),
+    reason: fc.constantFrom(...PROPOSAL_REFUSAL_REASONS),
   })
   .map((fields) => fields as Message);
 
@@ -156,7 +156,7 @@ test("an undecodable config change is refused, whether forwarded or replicated",
   const leader = net.elect(1);
   const { term, last } = leader.raft;
   const bad = () =>
-    singleEntryBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
+    singleEntryBlockBody(EntryType.ConfigChange, { replicaId: 2, incarnation: 1, sequence: 9 }, new Uint8Array(3));
   leader.raft.receive(
     { type: MessageType.Propose, shardId: SHARD, from: 2, to: 1, term, lineage: 0, body: bad() },
     net.nowMs,

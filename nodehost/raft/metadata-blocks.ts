@@ -1,7 +1,7 @@
 /** The blocks that a leader sends to witnesses: index and term of every entry, without its data. */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { type EntryBlock, metadataBody, sealBlock } from "../../shared/raft/block.js";
+import { type EntryBlock, sealBlock, witnessBlockBody } from "../../shared/raft/block.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 interface Sealing {
@@ -14,7 +14,7 @@ interface Sealing {
  * changes keep their data. A block's metadata version is created only once for all witnesses and retries, and is kept
  * while the block is in memory.
  */
-export class MetadataBlocks {
+export class WitnessBlockCache {
   /** Created lazily, because most shards have no witness. */
   #reduced: WeakMap<Uint8Array, EntryBlock> | undefined;
 
@@ -23,7 +23,7 @@ export class MetadataBlocks {
     let reduced = this.#reduced.get(block.bytes);
     if (reduced === undefined) {
       const at = { shardId, firstIndex: block.baseIndex, term: block.term };
-      reduced = sealBlock(metadataBody(block), at, crc32);
+      reduced = sealBlock(witnessBlockBody(block), at, crc32);
       this.#reduced.set(block.bytes, reduced);
     }
     return reduced.clip(block.first, block.last);

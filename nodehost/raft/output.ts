@@ -5,13 +5,13 @@
  */
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/raft/message.js";
-import { COMMITTED_BYTES_MAX } from "./constants.js";
-import { durableResponseDue, isUpdateDue, sendDurableResponses, takeUpdate } from "./durability.js";
-import { readRoundDue, startReadRound } from "./readindex.js";
+import { OUTPUT_COMMITTED_BYTES_MAX } from "./constants.js";
+import { isDurableResponseDue, isUpdateDue, sendDurableResponses, takeUpdate } from "./durability.js";
+import { isReadRoundDue, startReadRound } from "./readindex.js";
 import { replicateToPeers } from "./replication.js";
 import type { RaftState } from "./state.js";
 import { isTimeoutNowDue, sendTimeoutNowIfDue } from "./transfer.js";
-import type { Output } from "./types.js";
+import type { RaftOutput } from "./types.js";
 
 /**
  * True if `takeOutput` may have something to return. It can be true although the output is then empty, as when a peer's
@@ -19,11 +19,11 @@ import type { Output } from "./types.js";
  */
 export function hasOutput(s: RaftState): boolean {
   const { out } = s;
-  if (out.messages.length > 0 || s.replicateDue || isUpdateDue(s) || durableResponseDue(s) || committedDue(s))
+  if (out.messages.length > 0 || s.replicateDue || isUpdateDue(s) || isDurableResponseDue(s) || committedDue(s))
     return true;
   if (out.transfer !== undefined || out.promotions.length > 0 || isTimeoutNowDue(s)) return true;
   if (out.readStates.length > 0 || out.dropped.length > 0 || out.snapshotRequests.length > 0) return true;
-  return out.restore !== undefined || s.removed !== s.reportedRemoved || leaderChanged(s) || readRoundDue(s);
+  return out.restore !== undefined || s.removed !== s.reportedRemoved || leaderChanged(s) || isReadRoundDue(s);
 }
 
 function committedDue(s: RaftState): boolean {
@@ -41,17 +41,17 @@ export function takeMessages(s: RaftState): readonly Message[] {
 }
 
 /** Collects everything that happened since the last output, and returns it. */
-export function takeOutput(s: RaftState): Output {
+export function takeOutput(s: RaftState): RaftOutput {
   sendDurableResponses(s);
   startReadRound(s);
   if (s.replicateDue) replicateToPeers(s);
   sendTimeoutNowIfDue(s);
   const { out } = s;
   const leader = leaderChanged(s) ? { leaderId: s.leaderId, term: s.term } : undefined;
-  const output: Output = {
+  const output: RaftOutput = {
     update: takeUpdate(s),
     messages: out.messages,
-    committed: committedDue(s) ? s.log.takeCommitted(COMMITTED_BYTES_MAX) : EMPTY_LIST,
+    committed: committedDue(s) ? s.log.takeCommitted(OUTPUT_COMMITTED_BYTES_MAX) : EMPTY_LIST,
     readStates: out.readStates,
     dropped: out.dropped,
     snapshotRequests: out.snapshotRequests,

@@ -8,7 +8,7 @@
 
 import { defined } from "../../shared/assert.js";
 import { pushOrCreate } from "../../shared/lazy-list.js";
-import { EntryType, singleEntryBody } from "../../shared/raft/block.js";
+import { EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
@@ -16,7 +16,7 @@ import { appendLeaderEntry } from "./append.js";
 import type { Progress } from "./progress.js";
 import { isPeerReachable, wouldLoseQuorum } from "./reconfig.js";
 import type { Promotion, RaftState } from "./state.js";
-import { isTransferring } from "./transfer.js";
+import { isTransferringLeadership } from "./transfer.js";
 import type { PromotionPolicy, PromotionRefusal, PromotionResult, PromotionStatus } from "./types.js";
 
 /**
@@ -94,7 +94,7 @@ export function advancePromotion(s: RaftState, peer: Progress): void {
  * successful catch-up round tries again.
  */
 function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void {
-  if (isTransferring(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
+  if (isTransferringLeadership(s) || s.log.pendingConfigs.length > 0 || s.log.commit < s.termStart) return;
   const change: ConfigChange = {
     kind: "addVoter",
     replicaId,
@@ -105,7 +105,7 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
   // Skip a promotion that could be committed and then leave the shard without a reachable quorum.
   if (wouldLoseQuorum(s, change)) return;
   const nobody = { replicaId: 0, incarnation: 0, sequence: 0 };
-  appendLeaderEntry(s, singleEntryBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
+  appendLeaderEntry(s, singleEntryBlockBody(EntryType.ConfigChange, nobody, encodeConfigChange(change)));
   promotion.appendedAt = s.log.last;
 }
 

@@ -4,7 +4,7 @@
  * forwarded proposal at most once, and appends no forwarded proposal while it transfers its leadership (P19 in
  * docs/internals/pitfalls.md).
  */
-import { type BlockBody, EntryType, singleEntryBody } from "../../shared/raft/block.js";
+import { type BlockBody, EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
 import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   MessageType,
@@ -20,8 +20,8 @@ import { isMemoryLimited } from "./memory-limit.js";
 import { isPrematurePromotion } from "./promotion.js";
 import { toSafeConfigChange } from "./reconfig.js";
 import { dropProposal, send } from "./send.js";
-import type { RaftState, SeenSequences } from "./state.js";
-import { isTransferring } from "./transfer.js";
+import type { RaftState, SeenProposalSequences } from "./state.js";
+import { isTransferringLeadership } from "./transfer.js";
 import { decodeBlockConfigChanges } from "./validate.js";
 
 /**
@@ -48,7 +48,7 @@ export function propose(s: RaftState, body: BlockBody): void {
  * in its block. A lagging member is not promoted (P21).
  */
 function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefined {
-  if (isTransferring(s)) return "transferring";
+  if (isTransferringLeadership(s)) return "transferring";
   if (isRemovingSelf(s)) return body.hasConfigChange ? "configChangePending" : "transferring";
   if (!body.hasConfigChange) {
     if (s.log.busyBytes > s.busyBytesMax) return "busy";
@@ -66,7 +66,7 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
     const safe = toSafeConfigChange(s, change);
     if (safe === undefined) return "unsafe";
     if (safe !== change) {
-      appendLeaderEntry(s, singleEntryBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
+      appendLeaderEntry(s, singleEntryBlockBody(EntryType.ConfigChange, body.firstKey, encodeConfigChange(safe)));
       return undefined;
     }
   }
@@ -97,7 +97,7 @@ export function handleLatePropose(s: RaftState, m: ProposeMessage): void {
  * True if the forwarded proposal is newer than all earlier proposals of the sender. Remembers its sequence number, so
  * that a late duplicate is not appended again.
  */
-function isNew(s: RaftState, allSeen: SeenSequences, m: ProposeMessage): boolean {
+function isNew(s: RaftState, allSeen: SeenProposalSequences, m: ProposeMessage): boolean {
   const { incarnation, sequence } = m.body.firstKey;
   if (roleOf(s.membership, m.from) === undefined) {
     s.counters.contradictory += 1;

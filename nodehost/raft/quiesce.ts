@@ -12,7 +12,7 @@
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { startElection } from "./election.js";
-import { follow } from "./follower.js";
+import { acceptLeader } from "./follower.js";
 import type { Progress } from "./progress.js";
 import { isPromoting } from "./promotion.js";
 import { quorumValue } from "./quorum.js";
@@ -78,7 +78,7 @@ function isAtEnd(s: RaftState, peer: Progress): boolean {
  * index. Otherwise the message only counts as a heartbeat.
  */
 export function handleQuiesce(s: RaftState, m: QuiesceMessage): void {
-  if (!follow(s, m.from)) return;
+  if (!acceptLeader(s, m.from)) return;
   s.log.commitTo(Math.min(m.index, s.verified));
   s.quiesced = m.index === s.log.last && s.verified >= m.index && isIdle(s);
   if (s.quiesced) releaseMemory(s);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { membershipOf, Net } from "../../test/kit/raft/raft-net.js";
-import { quorumOf, quorumValue, voteResult } from "./quorum.js";
+import { quorumSizeOf, quorumValue, voteResult } from "./quorum.js";
 
 /** All sequences of `length` values 0 … base − 1. */
 function* sequences(length: number, base: number): Generator<number[]> {
@@ -17,8 +17,8 @@ function* sequences(length: number, base: number): Generator<number[]> {
 
 test("any two quorums intersect, and a quorum is no larger than needed", () => {
   for (let n = 1; n <= 9; n++) {
-    assert.ok(2 * quorumOf(n) > n);
-    assert.ok(2 * (quorumOf(n) - 1) <= n);
+    assert.ok(2 * quorumSizeOf(n) > n);
+    assert.ok(2 * (quorumSizeOf(n) - 1) <= n);
   }
 });
 
@@ -26,7 +26,7 @@ test("P22: the quorum value is the largest that a quorum reached (all cases up t
   for (let n = 1; n <= 5; n++) {
     for (const values of sequences(n, 4)) {
       let expected = -1;
-      for (let v = 0; v < 4; v++) if (values.filter((x) => x >= v).length >= quorumOf(n)) expected = v;
+      for (let v = 0; v < 4; v++) if (values.filter((x) => x >= v).length >= quorumSizeOf(n)) expected = v;
       assert.equal(quorumValue([...values]), expected, values.join());
     }
   }
@@ -42,7 +42,7 @@ test("P22: elections: every pattern of replies of up to 5 voters, and 2 non-vote
       const own = answers.slice(0, n);
       const granted = own.filter((a) => a === 1).length;
       const open = own.filter((a) => a === 0).length;
-      const expected = granted >= quorumOf(n) ? "won" : granted + open < quorumOf(n) ? "lost" : "open";
+      const expected = granted >= quorumSizeOf(n) ? "won" : granted + open < quorumSizeOf(n) ? "lost" : "open";
       assert.equal(voteResult(voters, votes), expected, answers.join());
     }
   }

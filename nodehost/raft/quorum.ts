@@ -5,7 +5,7 @@
 import { defined } from "../../shared/assert.js";
 
 /** The size of a majority of `members`: the smallest size at which any two sets of members overlap. */
-export function quorumOf(members: number): number {
+export function quorumSizeOf(members: number): number {
   return Math.floor(members / 2) + 1;
 }
 
@@ -23,7 +23,7 @@ export function quorumValue(values: number[]): number {
     }
     values[place + 1] = value;
   }
-  return values[quorumOf(values.length) - 1] ?? -1;
+  return values[quorumSizeOf(values.length) - 1] ?? -1;
 }
 
 function at(values: readonly number[], index: number): number {
@@ -42,7 +42,7 @@ export function voteResult(members: readonly number[], votes: { get(id: number):
     if (vote === true) granted += 1;
     else if (vote === false) refused += 1;
   }
-  const quorum = quorumOf(members.length);
+  const quorum = quorumSizeOf(members.length);
   if (members.length > 0 && granted >= quorum) return "won";
   return members.length - refused < quorum ? "lost" : "open";
 }

@@ -6,38 +6,38 @@ import type { BlockBody } from "../../shared/raft/block.js";
 import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
-import { leaderless } from "./blocked-reason.js";
+import { leaderlessStatusOf } from "./blocked-reason.js";
 import { receive } from "./dispatch.js";
-import { persisted } from "./durability.js";
+import { handleUpdatesPersisted } from "./durability.js";
 import { startElection } from "./election.js";
 import { leaseUntilMs } from "./lease.js";
 import { isRemovingSelf } from "./leaving.js";
-import { configChangeApplied, refreshMembership, restored } from "./membership.js";
+import { configChangeApplied, handleSnapshotRestored, refreshMembership } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
 import { beginPromotion, promotionStatus } from "./promotion.js";
 import { propose } from "./proposals.js";
 import { handleLeaderHostFailure, quiesce, recordQuiescedContact, wake, wakeForRequest } from "./quiesce.js";
-import { localRead } from "./readindex.js";
-import { mayWait, releaseEntries } from "./replication.js";
+import { requestReadIndex } from "./readindex.js";
+import { evictAppliedEntries, mayWait } from "./replication.js";
 import { canCampaign, resetElectionTimer } from "./roles.js";
-import { canPack, type PackedRaftState, pack, packedStatus, unpack } from "./row.js";
+import { canPackRaftState, type PackedRaftState, packedStatus, packRaftState, unpackRaftState } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
 import { createInitialLog, RaftState } from "./state.js";
-import { avoidLeadership, deadlineMs, extendTimeoutsAfterStall, reconfigure, stepDown, tick } from "./timers.js";
-import { beginTransfer, isTransferring } from "./transfer.js";
+import { applyTunableConfig, avoidLeadership, deadlineMs, extendTimeoutsAfterStall, stepDown, tick } from "./timers.js";
+import { beginLeaderTransfer, isTransferringLeadership } from "./transfer.js";
 import type {
   Counters,
+  LeaderTransferRefusal,
   MemberHostLiveness,
-  Output,
   PeerStatus,
   PromotionPolicy,
   PromotionRefusal,
   RaftCore,
   RaftDeps,
+  RaftOutput,
   RaftRole,
   RaftStatus,
-  TransferRefusal,
   TunableRaftConfig,
 } from "./types.js";
 
@@ -58,7 +58,7 @@ export class Raft implements RaftCore {
   }
 
   #state(): RaftState {
-    if (this.#kept.packed) this.#kept = unpack(this.#kept);
+    if (this.#kept.packed) this.#kept = unpackRaftState(this.#kept);
     return this.#kept;
   }
 
@@ -119,7 +119,7 @@ export class Raft implements RaftCore {
   isChangingLeader(nowMs: TimeMs): boolean {
     const s = this.#kept;
     if (s.packed) return false;
-    return s.role === "leader" ? isTransferring(s) || isRemovingSelf(s) : nowMs < s.successorDueMs;
+    return s.role === "leader" ? isTransferringLeadership(s) || isRemovingSelf(s) : nowMs < s.successorDueMs;
   }
 
   mayWait(message: Message): boolean {
@@ -140,16 +140,16 @@ export class Raft implements RaftCore {
   readIndex(key: RequestKey, nowMs: TimeMs): void {
     this.#advance(nowMs);
     wakeForRequest(this.#state());
-    localRead(this.#state(), key);
+    requestReadIndex(this.#state(), key);
   }
 
   persisted(sequence: number): void {
-    persisted(this.#state(), sequence);
+    handleUpdatesPersisted(this.#state(), sequence);
   }
 
   appliedTo(index: Index): void {
     this.#state().log.appliedTo(index);
-    releaseEntries(this.#state());
+    evictAppliedEntries(this.#state());
   }
 
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void {
@@ -157,7 +157,7 @@ export class Raft implements RaftCore {
   }
 
   restored(meta: SnapshotMeta): void {
-    restored(this.#state(), meta);
+    handleSnapshotRestored(this.#state(), meta);
   }
 
   snapshotCreated(meta: SnapshotMeta, compactTo: Index): void {
@@ -185,9 +185,9 @@ export class Raft implements RaftCore {
     if (this.#state().role !== "leader" && canCampaign(this.#state())) startElection(this.#state());
   }
 
-  transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined {
+  transferLeadership(target: ReplicaId, nowMs: TimeMs): LeaderTransferRefusal | undefined {
     this.#advanceAndWake(nowMs);
-    return beginTransfer(this.#state(), target);
+    return beginLeaderTransfer(this.#state(), target);
   }
 
   yieldElection(nowMs: TimeMs): void {
@@ -213,7 +213,7 @@ export class Raft implements RaftCore {
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void {
     if (this.#state().role === "leader") this.#advanceAndWake(nowMs);
     else this.#advance(nowMs);
-    reconfigure(this.#state(), config);
+    applyTunableConfig(this.#state(), config);
   }
 
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHostLiveness): boolean {
@@ -235,11 +235,11 @@ export class Raft implements RaftCore {
   }
 
   pack(): boolean {
-    if (!this.#kept.packed && canPack(this.#kept)) this.#kept = pack(this.#kept);
+    if (!this.#kept.packed && canPackRaftState(this.#kept)) this.#kept = packRaftState(this.#kept);
     return this.#kept.packed;
   }
 
-  takeOutput(): Output {
+  takeOutput(): RaftOutput {
     return takeOutput(this.#state());
   }
 
@@ -271,7 +271,7 @@ export class Raft implements RaftCore {
       durable: log.durable,
       membership: s.membership,
       blockedReason: s.blockedReason,
-      leaderless: leaderless(s),
+      leaderless: leaderlessStatusOf(s),
       transferTarget: s.transfer?.target ?? 0,
       memoryBytes: log.busyBytes,
       memoryLimited: s.role === "leader" && isMemoryLimited(s),
@@ -283,7 +283,7 @@ export class Raft implements RaftCore {
 
   /** The internal state, exposed so that tests can check invariants. The engine must not use it. */
   get inspected(): RaftState {
-    return this.#kept.packed ? unpack(this.#kept) : this.#kept;
+    return this.#kept.packed ? unpackRaftState(this.#kept) : this.#kept;
   }
 
   /** Called for inputs that end quiescence. */

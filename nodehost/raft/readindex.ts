@@ -16,7 +16,7 @@ import { dropRead, send } from "./send.js";
 import type { RaftState } from "./state.js";
 
 /** Requests a read index for a client of this replica. A witness has no state to read. */
-export function localRead(s: RaftState, key: RequestKey): void {
+export function requestReadIndex(s: RaftState, key: RequestKey): void {
   if (s.config.witness) {
     dropRead(s, key, "witness");
     return;
@@ -60,7 +60,7 @@ function addRequest(s: RaftState, request: ReadRequest): void {
 }
 
 /** True if reads are waiting, and the leader can start a heartbeat round to confirm them. */
-export function readRoundDue(s: RaftState): boolean {
+export function isReadRoundDue(s: RaftState): boolean {
   return (
     s.role === "leader" &&
     s.reads.waiting.length > 0 &&
@@ -75,20 +75,20 @@ export function readRoundDue(s: RaftState): boolean {
  * immediately.
  */
 export function startReadRound(s: RaftState): void {
-  if (!readRoundDue(s)) return;
+  if (!isReadRoundDue(s)) return;
   const { reads } = s;
   const requests = reads.waiting;
   reads.waiting = EMPTY_LIST;
   reads.lastRound += 1;
   reads.rounds.push({ round: reads.lastRound, index: s.log.commit, requests });
   reads.inRounds += requests.length;
-  confirmRounds(s);
+  confirmReadRounds(s);
   if (reads.openRound === 0) return;
   for (const id of s.voterIds) if (id !== s.id) sendHeartbeat(s, s.peer(id));
 }
 
 /** Answers the reads of every heartbeat round that a quorum of the applied membership has confirmed. */
-export function confirmRounds(s: RaftState): void {
+export function confirmReadRounds(s: RaftState): void {
   const { reads } = s;
   if (reads.rounds.length === 0) return;
   const scratch: number[] = [];

@@ -10,7 +10,7 @@ import {
   normalizedTarget,
   roleOf,
 } from "../../shared/types/membership.js";
-import { quorumOf } from "./quorum.js";
+import { quorumSizeOf } from "./quorum.js";
 import type { RaftState } from "./state.js";
 
 /**
@@ -50,7 +50,7 @@ export function wouldLoseQuorum(s: RaftState, change: ConfigChange): boolean {
   const others = isMember ? s.voterIds.filter((id) => id !== replicaId) : [...s.voterIds, replicaId];
   const heard = others.filter((id) => id === s.id || isPeerReachable(s, id));
   // An empty `others` means the removal of the last voter, which is refused when the change is applied.
-  return others.length > 0 && heard.length < quorumOf(others.length);
+  return others.length > 0 && heard.length < quorumSizeOf(others.length);
 }
 
 /**

@@ -21,7 +21,7 @@ import { SNAPSHOT_WAIT_TIMEOUTS } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { advancePromotion, isPromoting } from "./promotion.js";
 import { quorumValue } from "./quorum.js";
-import { confirmRounds, sendHeartbeat } from "./readindex.js";
+import { confirmReadRounds, sendHeartbeat } from "./readindex.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 import { lastSendableIndex, maxCommitIndex } from "./witness.js";
@@ -192,7 +192,7 @@ function requestSnapshot(s: RaftState, peer: Progress): void {
  * because blocks that stay longer reach the old generation of the heap, where they are expensive to collect. If a
  * follower later becomes the leader, it reads freed entries from its disk.
  */
-export function releaseEntries(s: RaftState): void {
+export function evictAppliedEntries(s: RaftState): void {
   let index = s.log.applied;
   if (s.role === "leader") for (const peer of s.peers.values()) index = Math.min(index, peer.match);
   s.log.dropCache(index);
@@ -256,7 +256,7 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
   if (peer.emptyDue || peer.state !== "replicate") s.replicateDue = true;
   if (m.round > peer.confirmedRound && m.round <= s.reads.lastRound) {
     peer.confirmedRound = m.round;
-    confirmRounds(s);
+    confirmReadRounds(s);
   }
   advancePromotion(s, peer);
 }

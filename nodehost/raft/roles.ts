@@ -5,16 +5,16 @@
  */
 
 import { LazyMap } from "../../shared/lazy-map.js";
-import { EntryType, singleEntryBody } from "../../shared/raft/block.js";
+import { EntryType, singleEntryBlockBody } from "../../shared/raft/block.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import { appendLeaderEntry } from "./append.js";
-import { AVOID_LEADERSHIP_TIMEOUTS, COUNTER_MAX } from "./constants.js";
+import { AVOID_LEADERSHIP_TIMEOUTS, RAFT_COUNTER_MAX } from "./constants.js";
 import { Progress } from "./progress.js";
 import { abandonPromotions, recheckPromotions } from "./promotion.js";
 import { abandonForwardedReads, abandonLeaderReads } from "./readindex.js";
 import { dropDeferredMessages } from "./send.js";
 import type { RaftState } from "./state.js";
-import { endTransferOnNewLeader, expectSuccessor, isTransferring } from "./transfer.js";
+import { endTransferOnNewLeader, expectSuccessor, isTransferringLeadership } from "./transfer.js";
 
 /**
  * Sets the election deadline to a random time between one and two election timeouts from now. The deadline is later for
@@ -65,7 +65,7 @@ export function setLeader(s: RaftState, leaderId: ReplicaId): void {
  * does not get this replica's vote. Such a candidate must not postpone this replica's own campaign.
  */
 export function becomeFollower(s: RaftState, term: Term, leaderId: ReplicaId): void {
-  const wasTransferring = isTransferring(s);
+  const wasTransferring = isTransferringLeadership(s);
   if (s.role === "leader") leaveLeadership(s);
   if (s.role !== "follower") resetElectionTimer(s);
   s.quiesced = false;
@@ -103,19 +103,19 @@ export function becomeLeader(s: RaftState): void {
   s.leaseAsked.clear();
   setLeader(s, s.id);
   s.peers = new LazyMap();
-  addPeers(s);
+  trackNewPeers(s);
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
   s.contactSinceMs = s.nowMs;
   s.termStart = s.log.last + 1;
   appendLeaderEntry(
     s,
-    singleEntryBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)),
+    singleEntryBlockBody(EntryType.Noop, { replicaId: 0, incarnation: 0, sequence: 0 }, new Uint8Array(0)),
   );
   recheckPromotions(s);
 }
 
 /** Adds a `Progress` for every member that has none. */
-export function addPeers(s: RaftState): void {
+export function trackNewPeers(s: RaftState): void {
   const { voters, nonVotings, witnesses } = s.membership;
   for (const group of [voters, nonVotings, witnesses]) {
     for (const id of group.keys()) {
@@ -149,7 +149,13 @@ export function giveVote(s: RaftState, candidate: ReplicaId): void {
  * docs/internals/pitfalls.md).
  */
 export function canCampaign(s: RaftState): boolean {
-  if (!s.isVoter || s.config.witness || s.removed !== undefined || s.restoring !== undefined || s.term >= COUNTER_MAX)
+  if (
+    !s.isVoter ||
+    s.config.witness ||
+    s.removed !== undefined ||
+    s.restoring !== undefined ||
+    s.term >= RAFT_COUNTER_MAX
+  )
     return false;
   const config = s.log.pendingConfigs[0];
   return config === undefined || config > s.log.commit;

@@ -3,7 +3,7 @@
  * `RaftState` with its log and queues.
  *
  * Invariant R33 (test/sim/raft/invariants/): packing changes no behaviour. Each field of `RaftState` is either stored
- * in the packed state, or has its initial value whenever `canPack` is true, or is a time that `wake` resets.
+ * in the packed state, or has its initial value whenever `canPackRaftState` is true, or is a time that `wake` resets.
  */
 import { EMPTY_LIST } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";
@@ -14,7 +14,7 @@ import { updateVoterFields } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput } from "./output.js";
 import type { Progress } from "./progress.js";
-import { RaftState, type SeenSequences } from "./state.js";
+import { RaftState, type SeenProposalSequences } from "./state.js";
 import type { RaftStatus } from "./types.js";
 
 /** The fields that `RaftState` and its packed form, `PackedRaftState`, have in common. */
@@ -65,20 +65,20 @@ export interface PackedRaftState extends Readonly<Copied> {
   readonly leaseUntilMs: TimeMs;
   readonly peers: readonly Progress[];
   /** Undefined if no forwarded proposal was seen. */
-  readonly forwardedSeen: SeenSequences | undefined;
+  readonly forwardedSeen: SeenProposalSequences | undefined;
   readonly leaseAsked: LazyMap<number, TimeMs> | undefined;
 }
 
 /** True if the core is quiesced, and has nothing left to finish, such as output, writes, reads or promotions. */
-export function canPack(s: RaftState): boolean {
+export function canPackRaftState(s: RaftState): boolean {
   const { log, out } = s;
   if (!s.quiesced || hasOutput(s) || log.applied !== log.last || log.writesInFlight > 0) return false;
   if (s.owedVote !== 0 || s.ackOwed || out.waiting.length > 0 || s.reads.forwarded.size > 0) return false;
   return s.removed === undefined && s.promotions.size === 0 && s.joining.size === 0 && !isMemoryLimited(s);
 }
 
-/** Converts the state of a quiesced replica to its compact form. Requires `canPack`. */
-export function pack(s: RaftState): PackedRaftState {
+/** Converts the state of a quiesced replica to its compact form. Requires `canPackRaftState`. */
+export function packRaftState(s: RaftState): PackedRaftState {
   const { log } = s;
   // One literal without spreads, so that V8 stores all fields in the object itself.
   return {
@@ -127,7 +127,7 @@ export function pack(s: RaftState): PackedRaftState {
 }
 
 /** Rebuilds the full state of a quiesced replica from its compact form. */
-export function unpack(row: PackedRaftState): RaftState {
+export function unpackRaftState(row: PackedRaftState): RaftState {
   const { config, reader, random, lostMs, crc32, nowMs, term, vote, membership, snapshot } = row;
   const { first, precedingTerm, last, lastTerm } = row;
   const position = { first, precedingTerm, last, applied: last, commit: last };

@@ -7,7 +7,7 @@
 import { EMPTY_LIST, pushOrCreate } from "../../shared/lazy-list.js";
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
-import { WAITING_MESSAGES_MAX } from "./constants.js";
+import { DEFERRED_MESSAGES_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
 import type { DropReason } from "./types.js";
 
@@ -17,7 +17,7 @@ import type { DropReason } from "./types.js";
  */
 export function send(s: RaftState, message: Message): void {
   if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushOrCreate(s.out.messages, message);
-  else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting = pushOrCreate(s.out.waiting, message);
+  else if (s.out.waiting.length < DEFERRED_MESSAGES_MAX) s.out.waiting = pushOrCreate(s.out.waiting, message);
   else abandonMessage(s, message, "busy");
 }
 

@@ -10,25 +10,25 @@ import { LazyMap } from "../../shared/lazy-map.js";
 import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { BUSY_BYTES_MAX } from "./constants.js";
+import { DEFAULT_BUSY_LOG_BYTES_MAX } from "./constants.js";
 import { RaftLog } from "./log/index.js";
-import { MetadataBlocks } from "./metadata-blocks.js";
+import { WitnessBlockCache } from "./metadata-blocks.js";
 import type { Progress } from "./progress.js";
 import { ReadQueue } from "./read-queue.js";
 import type {
   BlockedReason,
   Counters,
-  Dropped,
+  DroppedRequests,
+  LeaderTransferResult,
   LogReader,
   PromotionPolicy,
   PromotionResult,
   RaftConfig,
   RaftDeps,
   RaftRole,
-  RaftStart,
+  RaftStartState,
   ReadState,
-  SnapshotRequest,
-  TransferResult,
+  SnapshotSendRequest,
 } from "./types.js";
 
 /** Collects the messages and events that the next `takeOutput` returns. */
@@ -37,10 +37,10 @@ export interface OutputBuffer {
   /** Messages that carry the current term and wait until it is durable (send.ts). */
   waiting: readonly Message[];
   readStates: readonly ReadState[];
-  dropped: readonly Dropped[];
-  snapshotRequests: readonly SnapshotRequest[];
+  dropped: readonly DroppedRequests[];
+  snapshotRequests: readonly SnapshotSendRequest[];
   restore: SnapshotMeta | undefined;
-  transfer: TransferResult | undefined;
+  transfer: LeaderTransferResult | undefined;
   promotions: readonly PromotionResult[];
 }
 
@@ -48,12 +48,12 @@ export interface OutputBuffer {
  * For each member, the highest sequence number of the proposals that it has forwarded, and the process incarnation that
  * the number belongs to. The leader uses it to detect duplicates.
  */
-export type SeenSequences = LazyMap<ReplicaId, { incarnation: number; sequence: number }>;
+export type SeenProposalSequences = LazyMap<ReplicaId, { incarnation: number; sequence: number }>;
 
 /**
  * A leadership transfer in progress. The record is kept after this replica steps down, until the next leader is known.
  */
-export interface Transfer {
+export interface PendingLeaderTransfer {
   readonly target: ReplicaId;
   readonly deadlineMs: TimeMs;
   /** TimeoutNow was sent to the target. */
@@ -80,7 +80,9 @@ export interface Promotion {
 }
 
 /** `RaftDeps` without the log fields of `start`, because the constructor gets the log as an argument. */
-type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "hardState" | "membership" | "snapshot"> };
+type StateDeps = Omit<RaftDeps, "start"> & {
+  readonly start: Pick<RaftStartState, "hardState" | "membership" | "snapshot">;
+};
 
 /** All mutable state of one replica's Raft core. */
 export class RaftState {
@@ -199,11 +201,11 @@ export class RaftState {
    */
   commitWaited = false;
   /** The highest sequence number that each member has forwarded to this leader in this term, to detect duplicates. */
-  forwardedSeen: SeenSequences = new LazyMap();
+  forwardedSeen: SeenProposalSequences = new LazyMap();
   readonly reads = new ReadQueue();
-  readonly metadataBlocks = new MetadataBlocks();
+  readonly metadataBlocks = new WitnessBlockCache();
 
-  transfer: Transfer | undefined;
+  transfer: PendingLeaderTransfer | undefined;
   /**
    * Until this time, a replica that knows no leader assumes that a leadership transfer is in progress, and that it will
    * soon learn of the new leader. Reset when a leader is known.
@@ -235,7 +237,7 @@ export class RaftState {
   /** On a follower: the last report to the leader said that this replica's memory is nearly full. */
   memoryReported = false;
   /** The last term in which this replica was leader, and the proposals forwarded to it in that term. */
-  ledBefore: { readonly term: Term; readonly seen: SeenSequences } | undefined;
+  ledBefore: { readonly term: Term; readonly seen: SeenProposalSequences } | undefined;
 
   /** Snapshot to which the log was reset and which the state machine has not restored yet. */
   restoring: SnapshotMeta | undefined;
@@ -287,7 +289,7 @@ export class RaftState {
   }
 
   get busyBytesMax(): number {
-    return this.config.busyBytesMax ?? BUSY_BYTES_MAX;
+    return this.config.busyBytesMax ?? DEFAULT_BUSY_LOG_BYTES_MAX;
   }
 
   /** Returns the replication progress of another member. Must be called only on a leader. */
@@ -319,7 +321,7 @@ export function createInitialLog({ config, start }: RaftDeps): RaftLog {
   });
 }
 
-function appliedTerm({ applied, snapshot, first, precedingTerm }: RaftStart): Term {
+function appliedTerm({ applied, snapshot, first, precedingTerm }: RaftStartState): Term {
   if (applied === snapshot?.index) return snapshot.term;
   assert(applied === first - 1, "a state machine starts from a snapshot, or with the log");
   return precedingTerm;

@@ -11,11 +11,11 @@ import { type Message, MessageType } from "../../shared/raft/message.js";
 import { inspect } from "../../test/kit/raft/invariants.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import { before, changes, messageText, updateText } from "../../test/sim/golden/view.js";
-import { ROLE_TABLE } from "./dispatch.js";
+import { MESSAGE_HANDLERS_BY_ROLE } from "./dispatch.js";
 import type { RaftRole } from "./types.js";
 
 type Name = keyof typeof MessageType;
-const ROLES = Object.keys(ROLE_TABLE) as RaftRole[];
+const ROLES = Object.keys(MESSAGE_HANDLERS_BY_ROLE) as RaftRole[];
 const NAMES = Object.keys(MessageType) as Name[];
 
 const TABLE: Readonly<Record<RaftRole, Readonly<Record<Name, readonly string[]>>>> = {

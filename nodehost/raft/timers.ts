@@ -10,7 +10,7 @@ import { earliestPromotionDeadlineMs, expirePromotions } from "./promotion.js";
 import { hasQuorumContact, sendDueHeartbeats } from "./replication.js";
 import { becomeFollower, canCampaign, resetElectionTimer } from "./roles.js";
 import type { RaftState } from "./state.js";
-import { expireTransfer, resendTimeoutNow } from "./transfer.js";
+import { expireLeaderTransfer, resendTimeoutNow } from "./transfer.js";
 import type { TunableRaftConfig } from "./types.js";
 
 /** Time at which `tick` next has something to do. */
@@ -33,7 +33,7 @@ export function tick(s: RaftState): void {
 }
 
 function leaderTick(s: RaftState): void {
-  expireTransfer(s);
+  expireLeaderTransfer(s);
   expirePromotions(s);
   if (s.nowMs < s.heartbeatDueMs) return;
   s.cutOff = !hasQuorumContact(s);
@@ -72,7 +72,7 @@ export function avoidLeadership(s: RaftState, on: boolean): void {
 }
 
 /** Applies new settings, also to the timers that are already running. */
-export function reconfigure(s: RaftState, config: TunableRaftConfig): void {
+export function applyTunableConfig(s: RaftState, config: TunableRaftConfig): void {
   s.config = { ...s.config, ...config };
   s.activeMs = s.nowMs;
   if (s.role === "leader") s.heartbeatDueMs = Math.min(s.heartbeatDueMs, s.nowMs + config.heartbeatIntervalMs);

@@ -12,8 +12,8 @@
 import { MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { send } from "./send.js";
-import type { RaftState, Transfer } from "./state.js";
-import type { TransferRefusal, TransferResult } from "./types.js";
+import type { PendingLeaderTransfer, RaftState } from "./state.js";
+import type { LeaderTransferRefusal, LeaderTransferResult } from "./types.js";
 
 /**
  * After a leadership transfer has left a replica without a leader, the replica expects a new leader for this many
@@ -26,7 +26,7 @@ const SUCCESSOR_TIMEOUTS = 3;
  * If none is known after one election timeout, the transfer also ends, and this leader accepts proposals again (P19 in
  * docs/internals/pitfalls.md). Reads continue during the transfer, because a heartbeat round confirms them as usual.
  */
-export function beginTransfer(s: RaftState, target: ReplicaId): TransferRefusal | undefined {
+export function beginLeaderTransfer(s: RaftState, target: ReplicaId): LeaderTransferRefusal | undefined {
   if (s.role !== "leader") return "notLeader";
   if (s.transfer !== undefined || s.out.transfer !== undefined) return "busy";
   if (target === s.id || !s.membership.voters.has(target)) return "invalidTarget";
@@ -36,7 +36,7 @@ export function beginTransfer(s: RaftState, target: ReplicaId): TransferRefusal 
 }
 
 /** True while this leader transfers its leadership. */
-export function isTransferring(s: RaftState): boolean {
+export function isTransferringLeadership(s: RaftState): boolean {
   return s.transfer !== undefined && s.role === "leader";
 }
 
@@ -72,7 +72,7 @@ export function sendTimeoutNow(s: RaftState, to: ReplicaId): void {
 }
 
 /** Aborts a transfer that exceeds its deadline, so that the leader accepts proposals again. */
-export function expireTransfer(s: RaftState): void {
+export function expireLeaderTransfer(s: RaftState): void {
   if (s.transfer !== undefined && s.nowMs >= s.transfer.deadlineMs) abort(s, s.transfer, "timeout");
 }
 
@@ -96,7 +96,7 @@ export function endTransferOnNewLeader(s: RaftState): void {
   else end(s, s.transfer, { outcome: "done", reason: undefined });
 }
 
-function abort(s: RaftState, transfer: Transfer, reason: TransferResult["reason"]): void {
+function abort(s: RaftState, transfer: PendingLeaderTransfer, reason: LeaderTransferResult["reason"]): void {
   withdraw(s);
   end(s, transfer, { outcome: "aborted", reason });
 }
@@ -111,7 +111,11 @@ function withdraw(s: RaftState): void {
   out.waiting = out.waiting.filter((m) => m.type !== MessageType.TimeoutNow);
 }
 
-function end(s: RaftState, { target, asked }: Transfer, how: Pick<TransferResult, "outcome" | "reason">): void {
+function end(
+  s: RaftState,
+  { target, asked }: PendingLeaderTransfer,
+  how: Pick<LeaderTransferResult, "outcome" | "reason">,
+): void {
   s.out.transfer = { target, asked, leaderId: s.leaderId, term: s.term, ...how };
   s.transfer = undefined;
 }

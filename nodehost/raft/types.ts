@@ -1,5 +1,5 @@
 /**
- * Interface of the Raft core: `RaftCore` has its inputs, `Output` is its single output. R1, R2, … in comments are
+ * Interface of the Raft core: `RaftCore` has its inputs, `RaftOutput` is its single output. R1, R2, … in comments are
  * invariants (test/sim/raft/invariants/), and P01, P02, … are known pitfalls (docs/internals/pitfalls.md).
  */
 
@@ -66,7 +66,8 @@ export interface RaftConfig {
   readonly maxInMemLogBytes: number;
   /**
    * Limit for entries in memory that are not yet both applied and durable. Above it a leader refuses every proposal,
-   * and a follower drops new entries as long as it has committed entries left to apply. Default: `BUSY_BYTES_MAX`.
+   * and a follower drops new entries as long as it has committed entries left to apply. Default:
+   * `DEFAULT_BUSY_LOG_BYTES_MAX`.
    */
   readonly busyBytesMax?: number;
   /** A leader refuses to promote a non-voting member that lags by more entries than this. */
@@ -107,7 +108,7 @@ export interface LogReader {
 }
 
 /** Recovered state with which a replica starts. */
-export interface RaftStart {
+export interface RaftStartState {
   readonly hardState: HardState;
   /** Membership as of `applied`. */
   readonly membership: Membership;
@@ -139,7 +140,7 @@ export interface RaftStart {
 /** Everything that is needed to create the Raft core of one replica. */
 export interface RaftDeps {
   readonly config: RaftConfig;
-  readonly start: RaftStart;
+  readonly start: RaftStartState;
   readonly reader: LogReader;
   /** Uniform in [0, 1). */
   readonly random: () => number;
@@ -179,7 +180,7 @@ export type DropReason = "noLeader" | "notMember" | "witness" | RefusalReason;
  * A report that this replica has dropped `count` requests, from `firstKey` on. It certainly did not append them, so the
  * client may retry them.
  */
-export interface Dropped {
+export interface DroppedRequests {
   readonly kind: "propose" | "readIndex";
   readonly firstKey: RequestKey;
   readonly count: number;
@@ -187,7 +188,7 @@ export interface Dropped {
 }
 
 /** A follower needs compacted entries: stream the newest snapshot to it, then call `snapshotSent`. */
-export interface SnapshotRequest {
+export interface SnapshotSendRequest {
   readonly to: ReplicaId;
   readonly term: Term;
   /**
@@ -197,10 +198,10 @@ export interface SnapshotRequest {
 }
 
 /** Why a leadership transfer was refused. The refusal changes nothing. */
-export type TransferRefusal = "notLeader" | "busy" | "invalidTarget";
+export type LeaderTransferRefusal = "notLeader" | "busy" | "invalidTarget";
 
 /** Result of a leadership transfer that this replica began. */
-export interface TransferResult {
+export interface LeaderTransferResult {
   readonly target: ReplicaId;
   /**
    * "done" means that another replica leads. That is usually the target, but another member may have won the election.
@@ -243,14 +244,14 @@ export interface PromotionStatus {
 }
 
 /** Everything that the caller must do after the inputs since the last `takeOutput`; see `RaftCore` for the order. */
-export interface Output {
+export interface RaftOutput {
   readonly update: RaftUpdate | undefined;
   readonly messages: readonly Message[];
   /** Entries to apply: committed and durable on this replica, in log order, each entry once. */
   readonly committed: readonly EntryBlock[];
   readonly readStates: readonly ReadState[];
-  readonly dropped: readonly Dropped[];
-  readonly snapshotRequests: readonly SnapshotRequest[];
+  readonly dropped: readonly DroppedRequests[];
+  readonly snapshotRequests: readonly SnapshotSendRequest[];
   /** Set if leader or term changed since the last output. leaderId 0 = no known leader. */
   readonly leader: { readonly leaderId: ReplicaId; readonly term: Term } | undefined;
   /**
@@ -259,7 +260,7 @@ export interface Output {
    */
   readonly restore: SnapshotMeta | undefined;
   /** Result of a leadership transfer, reported exactly once unless this replica stops earlier. */
-  readonly transfer: TransferResult | undefined;
+  readonly transfer: LeaderTransferResult | undefined;
   /** Results of promotions, each reported once. */
   readonly promotions: readonly PromotionResult[];
   /**
@@ -295,7 +296,7 @@ export interface PeerStatus {
 }
 
 /** State of a replica without a leader: since when it has none, and which voting members it can reach. */
-export interface Leaderless {
+export interface LeaderlessStatus {
   readonly sinceMs: TimeMs;
   /**
    * Voters and witnesses that answered a campaign of this replica since `sinceMs`, with the time of their last answer.
@@ -332,7 +333,7 @@ export interface RaftStatus {
   /** Why this replica cannot lead or follow, if another member reported a reason. */
   readonly blockedReason: BlockedReason | undefined;
   /** Since when this replica has had no leader, and which members answer it. Undefined while a leader is known. */
-  readonly leaderless: Leaderless | undefined;
+  readonly leaderless: LeaderlessStatus | undefined;
   /** Target of the current leadership transfer, 0 = none. A leader refuses proposals until the transfer ends. */
   readonly transferTarget: ReplicaId;
   /** Size of the entries in memory that are not yet both applied and durable on this replica. */
@@ -360,7 +361,7 @@ export interface Counters {
   malformed: number;
   /** Messages that no correct member can send, such as a second leader in one term. */
   contradictory: number;
-  /** Messages that a replica in this role can never receive (`ROLE_TABLE` in dispatch.ts). */
+  /** Messages that a replica in this role can never receive (`MESSAGE_HANDLERS_BY_ROLE` in dispatch.ts). */
   impossible: number;
   lowerTerm: number;
   removedSender: number;
@@ -426,7 +427,7 @@ export interface RaftCore {
   receive(message: Message, nowMs: TimeMs): void;
   /**
    * Proposes the entries in `body`. A leader appends them, and a follower forwards them to its leader. If neither
-   * happens, `Output.dropped` reports them. The caller must not use `body` afterwards.
+   * happens, `RaftOutput.dropped` reports them. The caller must not use `body` afterwards.
    */
   propose(body: BlockBody, nowMs: TimeMs): void;
   /**
@@ -444,7 +445,7 @@ export interface RaftCore {
    * that member if it leads later. Without `change` such members stay non-voting.
    */
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void;
-  /** The state machine has restored the snapshot of `Output.restore`. */
+  /** The state machine has restored the snapshot of `RaftOutput.restore`. */
   restored(meta: SnapshotMeta): void;
   /** A snapshot of this replica is durable. The log may delete entries up to `compactTo`. */
   snapshotCreated(meta: SnapshotMeta, compactTo: Index): void;
@@ -458,16 +459,16 @@ export interface RaftCore {
   /**
    * Transfers leadership to another voter. Returns the reason if the transfer is refused. Otherwise the leader drops
    * proposals, with the reason "transferring", until the transfer ends. It ends within one election timeout, and
-   * `Output.transfer` reports the result.
+   * `RaftOutput.transfer` reports the result.
    */
-  transferLeadership(target: ReplicaId, nowMs: TimeMs): TransferRefusal | undefined;
+  transferLeadership(target: ReplicaId, nowMs: TimeMs): LeaderTransferRefusal | undefined;
   /**
    * Restarts the election timeout. Call this after the process has stalled and could not read the leader's heartbeats.
    */
   yieldElection(nowMs: TimeMs): void;
   /**
    * Promotes a non-voting member to voter once it has caught up. Returns the reason if it is refused. Otherwise
-   * `Output.promotions` reports the result.
+   * `RaftOutput.promotions` reports the result.
    */
   promote(replicaId: ReplicaId, policy: PromotionPolicy, nowMs: TimeMs): PromotionRefusal | undefined;
   /**
@@ -502,7 +503,7 @@ export interface RaftCore {
    * values.
    */
   reconfigure(config: TunableRaftConfig, nowMs: TimeMs): void;
-  takeOutput(): Output;
+  takeOutput(): RaftOutput;
   /**
    * Returns the messages that are ready, without the rest of the output. They can be sent before the rest is processed,
    * because no message depends on a pending write.

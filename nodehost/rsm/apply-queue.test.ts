@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { EntryBlock, openBody, sealBlock } from "../../shared/raft/block.js";
-import { compressBody } from "../../shared/raft/compressed-block.js";
+import { EntryBlock, parseForwardedBlockBody, sealBlock } from "../../shared/raft/block.js";
+import { compressBlockBody } from "../../shared/raft/compressed-block.js";
 import { block, commands, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { compress } from "./snappy.js";
@@ -26,7 +26,11 @@ function threeAt(firstIndex: number): EntryBlock {
 
 function compressed(of: EntryBlock): EntryBlock {
   const { term, baseIndex: firstIndex } = of;
-  return sealBlock(compressBody(openBody(of.bytes), compress), { shardId: SHARD, firstIndex, term });
+  return sealBlock(compressBlockBody(parseForwardedBlockBody(of.bytes), compress), {
+    shardId: SHARD,
+    firstIndex,
+    term,
+  });
 }
 
 function taken(queue: ApplyQueue): number[] {

@@ -22,18 +22,18 @@ import type { OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import { HASH_IN_STEPS, type HashedInSteps } from "../../shared/scheduling/sliced.js";
-import type { Priority } from "../../shared/scheduling/slicer.js";
+import { HASH_IN_STEPS, type StepHashingStateMachine } from "../../shared/scheduling/sliced.js";
+import type { ComputationPriority } from "../../shared/scheduling/slicer.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { ApplyQueue } from "./apply-queue.js";
-import { isDamage } from "./damage.js";
+import { isCorruptionError } from "./damage.js";
 import { isDiskFullError } from "./disk-full.js";
-import { DiskProgress } from "./disk-progress.js";
+import { OnDiskApplyProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";
 import { callAndReportErrors } from "./machine-errors.js";
 import { applyConfigEntry } from "./members.js";
-import { copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
+import { batchResultsProblem, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 import { SessionTable } from "./sessions.js";
 import { isStateHashEntry, StateHashHistory } from "./state-checks.js";
 import type { Result, SmEntry, StateMachine } from "./state-machine.js";
@@ -52,7 +52,7 @@ export class Applier {
   /** Client sessions at `applied`, except while an update is in flight. */
   readonly sessions: SessionTable;
   /** Progress of an on-disk state machine; undefined for other kinds. */
-  readonly disk: DiskProgress | undefined;
+  readonly disk: OnDiskApplyProgress | undefined;
   readonly checks = new StateHashHistory();
   /** True if an update has found the disk full. The replica must then be restarted. */
   lacksRoom = false;
@@ -83,7 +83,7 @@ export class Applier {
     this.#options = options;
     this.#queue = new ApplyQueue(options.crc32);
     this.#membership = options.membership;
-    this.disk = options.machine.kind === "onDisk" ? new DiskProgress() : undefined;
+    this.disk = options.machine.kind === "onDisk" ? new OnDiskApplyProgress() : undefined;
     const { sessionLimits } = options;
     const isDefault = sessionLimits === undefined && this.disk === undefined;
     const resultsMayBeLost = this.disk !== undefined;
@@ -143,7 +143,7 @@ export class Applier {
    * Returns true if the state machine was halted.
    */
   haltsFor(error: unknown): boolean {
-    if (this.disk === undefined || !isDamage(error) || !this.#halts(error)) return false;
+    if (this.disk === undefined || !isCorruptionError(error) || !this.#halts(error)) return false;
     this.isHalted = true;
     return true;
   }
@@ -314,7 +314,7 @@ export class Applier {
 
   #updateThrew(index: Index, error: unknown): MachineFailure {
     if (isError(error)) this.#options.sink.onMachineError?.("update", error);
-    return this.fail(index, failureText(error));
+    return this.fail(index, errorTextWithoutStack(error));
   }
 
   #awaitUpdate<T>(index: Index, answer: PromiseLike<T>, finish: (value: T) => void): Promise<void> {
@@ -340,7 +340,7 @@ export class Applier {
   }
 
   #finish(entries: readonly Entry[], results: readonly Result[], isPartial = false): void {
-    const problem = resultsProblem(results, isPartial && results.length > 0 ? results.length : entries.length);
+    const problem = batchResultsProblem(results, isPartial && results.length > 0 ? results.length : entries.length);
     if (problem !== undefined) throw this.fail(firstIndexOf(entries), problem);
     if (this.#stopped) return;
     if (results.length < entries.length) this.#queue.putBack(entries.slice(results.length));
@@ -399,9 +399,9 @@ export class Applier {
   }
 
   /** The hash of the state machine's current state. */
-  hash(priority: Priority): string | Promise<string> | undefined {
+  hash(priority: ComputationPriority): string | Promise<string> | undefined {
     const { machine: owned, slicer, sink } = this.#options;
-    const machine: Pick<StateMachine, "getHash"> & Partial<HashedInSteps> = owned.machine;
+    const machine: Pick<StateMachine, "getHash"> & Partial<StepHashingStateMachine> = owned.machine;
     const call = () => machine[HASH_IN_STEPS]?.(() => slicer?.nextStep(priority)) ?? machine.getHash?.();
     return callAndReportErrors(sink, "getHash", call);
   }
@@ -413,7 +413,7 @@ export class Applier {
   #hashAtMark(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: it would fail on every replica, and stop the shard.
-    const unhashed = (error: unknown): void => this.checks.noteFailure(index, failureText(error));
+    const unhashed = (error: unknown): void => this.checks.noteFailure(index, errorTextWithoutStack(error));
     try {
       // The hash is urgent, because later entries wait for it.
       const hash = this.hash("urgent");

@@ -10,7 +10,7 @@ import type { Files } from "../../shared/files/port.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 
 /** The part of a snapshot that had been received when its transfer was interrupted. */
-export interface BrokenTransfer {
+export interface PartialSnapshot {
   /** The snapshot as its sender announced it. */
   readonly meta: SnapshotMeta;
   /** Directory that contains the first `bytes` bytes of the stream. */
@@ -21,9 +21,9 @@ export interface BrokenTransfer {
 /**
  * Keeps the partial file of an interrupted snapshot transfer for each replica, so that the next transfer can resume.
  */
-export class BrokenTransfers {
+export class PartialSnapshots {
   readonly #files: Files;
-  readonly #kept = new Map<string, BrokenTransfer>();
+  readonly #kept = new Map<string, PartialSnapshot>();
 
   constructor(files: Files) {
     this.#files = files;
@@ -33,7 +33,7 @@ export class BrokenTransfers {
    * Hands the partial file over to the caller, if it belongs to the file that `meta` announces and the sender can
    * resume the transfer. Otherwise the partial file is removed.
    */
-  async take(replica: string, meta: SnapshotMeta, canResume: boolean): Promise<BrokenTransfer | undefined> {
+  async take(replica: string, meta: SnapshotMeta, canResume: boolean): Promise<PartialSnapshot | undefined> {
     const kept = this.#kept.get(replica);
     if (kept === undefined) return undefined;
     this.#kept.delete(replica);
@@ -46,7 +46,7 @@ export class BrokenTransfers {
    * If the error is a lost connection and the same file can be requested again, keeps the partial file and returns
    * true.
    */
-  keep(replica: string, broken: BrokenTransfer, error: unknown): boolean {
+  keep(replica: string, broken: PartialSnapshot, error: unknown): boolean {
     const isBroken = isOpError(error) && error.code === "DL_ERR_UNREACHABLE";
     if (!isBroken || broken.bytes === 0 || broken.meta.sizeBytes === 0 || this.#kept.has(replica)) return false;
     this.#kept.set(replica, broken);

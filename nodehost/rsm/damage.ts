@@ -4,7 +4,7 @@
  *
  * Invariant: damage is never forgotten while the state machine is open.
  */
-import { detailOf, isOpError, OpError } from "../../shared/errors.js";
+import { errorDetailOf, isOpError, OpError } from "../../shared/errors.js";
 
 /**
  * A damage message is truncated to this length, because the message is sent whenever the replica is reported to the
@@ -13,12 +13,12 @@ import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 const TEXT_LENGTH_MAX = 400;
 
 /** True for the error with which a state machine reports damaged data. */
-export function isDamage(error: unknown): error is OpError {
+export function isCorruptionError(error: unknown): error is OpError {
   return isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT";
 }
 
 /** The damage that was found in a state machine's data, and whether the replica still serves reads. */
-export class Damage {
+export class StateMachineCorruption {
   /** The message of the first error, which names the file. */
   readonly what: string;
   /**
@@ -29,7 +29,7 @@ export class Damage {
   verdict: "undecided" | "yields" | "servesOn";
 
   constructor(error: OpError, hasOtherVoter: boolean) {
-    this.what = detailOf(error).slice(0, TEXT_LENGTH_MAX);
+    this.what = errorDetailOf(error).slice(0, TEXT_LENGTH_MAX);
     this.verdict = hasOtherVoter ? "undecided" : "servesOn";
   }
 

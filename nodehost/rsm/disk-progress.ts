@@ -10,17 +10,17 @@
  */
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
-import type { DiskSnapshot } from "./snapshot-format.js";
+import type { OnDiskSnapshotInfo } from "./snapshot-format.js";
 
 /** The log and the newest recorded snapshot at the time the state machine is opened. */
 export interface LogAtOpen {
   /** Last entry in the log, 0 if the log never had one. */
   readonly last: Index;
-  readonly snapshot: (DiskSnapshot & { readonly index: Index }) | undefined;
+  readonly snapshot: (OnDiskSnapshotInfo & { readonly index: Index }) | undefined;
 }
 
 /** Tracks the last entry that an on-disk state machine contains, and the last entry that it has synced. */
-export class DiskProgress {
+export class OnDiskApplyProgress {
   #held: Index = 0;
   #given: Index = 0;
   #synced: Index = 0;

@@ -5,7 +5,7 @@
 import type { SnapshotSource } from "./state-machine.js";
 
 /** A snapshot source that remembers read errors, so that a state machine cannot hide them. */
-export class GuardedSource implements SnapshotSource {
+export class ErrorTrackingSnapshotSource implements SnapshotSource {
   readonly #chunks: AsyncIterator<Uint8Array>;
   #done = false;
   error: unknown;

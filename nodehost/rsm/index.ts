@@ -2,10 +2,10 @@
 
 export type { Compression } from "../../shared/types/replica-config.js";
 export { checkStateMachineMethods, createAppStateMachine, missingMethods } from "./create-machine.js";
-export { type Damage, isDamage } from "./damage.js";
+export { isCorruptionError, type StateMachineCorruption } from "./damage.js";
 export type { KitDisk } from "./machine-driver.js";
 export { applyConfigChange, witnessRoleChangeRefusal } from "./members.js";
-export { copyIfBytes, copyResult, EntryFailure, failureText, resultsProblem } from "./results.js";
+export { batchResultsProblem, copyIfBytes, copyResult, EntryFailure, errorTextWithoutStack } from "./results.js";
 export { Rsm } from "./rsm.js";
 export { compress, decompressedEntriesOf, isCompression, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";
@@ -35,7 +35,7 @@ export {
   MachineFailure,
   MachineLost,
   type ReplicaStateMachine,
-  type RsmSink,
+  type RsmListener,
   type SnapshotStore,
   type StateMachineWithKind,
 } from "./types.js";

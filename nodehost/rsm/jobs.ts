@@ -7,27 +7,27 @@
  */
 
 /** A running task of a replica that can be aborted, such as saving or restoring a snapshot. */
-export interface Job {
+export interface ReplicaJob {
   readonly signal: AbortSignal;
   /** Asks the job to stop and waits until it has ended. The job's result or error goes only to the caller of `run`. */
   abort(): Promise<void>;
 }
 
 /** Tracks the running jobs of one replica, and the holds with which jobs pause the state machine's updates. */
-export class Jobs {
+export class ReplicaJobs {
   /** Created on first use: most replicas never run a job. */
-  #running: Set<Job> | undefined;
+  #running: Set<ReplicaJob> | undefined;
   #holds = 0;
   #free: PromiseWithRelease | undefined;
 
   /** Runs `work` as a job. The job's signal aborts when the caller's `signal` aborts, or when the job is aborted. */
-  async run<T>(signal: AbortSignal, work: (job: Job) => Promise<T>): Promise<T> {
+  async run<T>(signal: AbortSignal, work: (job: ReplicaJob) => Promise<T>): Promise<T> {
     const controller = new AbortController();
     const forward = (): void => controller.abort(signal.reason);
     if (signal.aborted) forward();
     signal.addEventListener("abort", forward, { once: true });
     const ended = promiseWithRelease();
-    const job: Job = {
+    const job: ReplicaJob = {
       signal: controller.signal,
       abort: () => {
         controller.abort();

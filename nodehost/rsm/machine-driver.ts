@@ -7,8 +7,8 @@ import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { stackOf } from "../../shared/text/thrown.js";
-import { copyResult, resultProblem, resultsProblem } from "./results.js";
-import { externalFileName, FileCollector } from "./snapshot-files.js";
+import { batchResultsProblem, copyResult, entryResultProblem } from "./results.js";
+import { externalFileName, SnapshotFileCollector } from "./snapshot-files.js";
 import type { MachinePlace, Result, SmEntry, SnapshotFileInfo, SnapshotFiles } from "./state-machine.js";
 import type { StateMachineWithKind } from "./types.js";
 
@@ -43,9 +43,9 @@ export interface SavedTestSnapshot {
 }
 
 /** When a state machine adds files to a snapshot, this class copies them into a new directory on the test disk. */
-export class SavedFiles implements SnapshotFiles {
+export class TestSnapshotFiles implements SnapshotFiles {
   readonly #disk: KitDisk;
-  #collecting: Promise<{ readonly collector: FileCollector; readonly directory: string }> | undefined;
+  #collecting: Promise<{ readonly collector: SnapshotFileCollector; readonly directory: string }> | undefined;
 
   constructor(disk: KitDisk) {
     this.#disk = disk;
@@ -64,12 +64,12 @@ export class SavedFiles implements SnapshotFiles {
     });
   }
 
-  async #open(): Promise<{ readonly collector: FileCollector; readonly directory: string }> {
+  async #open(): Promise<{ readonly collector: SnapshotFileCollector; readonly directory: string }> {
     const { files } = this.#disk;
     if (files === undefined)
       throw new Error("a machine that adds files to its snapshots is checked on a disk: give one");
     const { dataDir: directory } = await this.#disk.place();
-    return { collector: new FileCollector(files, directory, crc32), directory };
+    return { collector: new SnapshotFileCollector(files, directory, crc32), directory };
   }
 }
 
@@ -121,7 +121,7 @@ export class StateMachineTestDriver {
       }));
       try {
         const results = await this.#update(entries);
-        const problem = resultsProblem(results, entries.length);
+        const problem = batchResultsProblem(results, entries.length);
         if (problem !== undefined) {
           this.hasFailed = true;
           this.#note(problem);
@@ -140,7 +140,7 @@ export class StateMachineTestDriver {
     return texts;
   }
 
-  async save(files: SavedFiles): Promise<SavedTestSnapshot> {
+  async save(files: TestSnapshotFiles): Promise<SavedTestSnapshot> {
     const chunks: Uint8Array[] = [];
     const sink = {
       write: async (bytes: BytesInput) => {
@@ -151,14 +151,14 @@ export class StateMachineTestDriver {
     const { kind, machine } = this.machine;
     if (kind === "memory") await machine.saveSnapshot(sink, NEVER_ABORTED_SIGNAL, files);
     else await machine.saveSnapshot(machine.prepareSnapshot(), sink, NEVER_ABORTED_SIGNAL, files);
-    return { bytes: concat(chunks), files: await files.list() };
+    return { bytes: concatChunks(chunks), files: await files.list() };
   }
 
   /**
    * Restores saved data into the state machine. As in a real snapshot, the added files exist only during the recovery.
    */
   async recover({ bytes, files }: SavedTestSnapshot, chunkBytes: number, disk: KitDisk): Promise<void> {
-    const copies = new SavedFiles(disk);
+    const copies = new TestSnapshotFiles(disk);
     for (const { fileId, path, metadata } of files) await copies.addFile(fileId, path, metadata);
     const list = await copies.list();
     await this.machine.machine.recoverFromSnapshot(inChunks(bytes, chunkBytes), NEVER_ABORTED_SIGNAL, list);
@@ -186,7 +186,7 @@ export class StateMachineTestDriver {
     for (const entry of entries) {
       const result = await this.#watched(() => machine.update(entry));
       // A host copies each result before the next update, so a state machine may reuse it.
-      results.push(resultProblem(result) === undefined ? copyResult(result) : result);
+      results.push(entryResultProblem(result) === undefined ? copyResult(result) : result);
     }
     return results;
   }
@@ -281,7 +281,7 @@ function textOf({ value, data }: Result): string {
   return `value ${value}${data === undefined ? "" : ` with data ${data.join(",")}`}`;
 }
 
-export function concat(chunks: readonly Uint8Array[]): Uint8Array {
+export function concatChunks(chunks: readonly Uint8Array[]): Uint8Array {
   const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
   let at = 0;
   for (const chunk of chunks) {

@@ -3,14 +3,14 @@
  * exception is reduced to a string without a stack.
  */
 import { isDiskFull, isOpError } from "../../shared/errors.js";
-import type { RsmSink } from "./types.js";
+import type { RsmListener } from "./types.js";
 
 /**
  * Calls a method of the state machine, and reports its exception or rejection to the sink. The caller gets the error
  * too. OpErrors, a full disk and errors after an abort are not reported: they are not bugs of the state machine, and
  * the host handles them.
  */
-export function callAndReportErrors<T>(sink: RsmSink, method: string, call: () => T, signal?: AbortSignal): T {
+export function callAndReportErrors<T>(sink: RsmListener, method: string, call: () => T, signal?: AbortSignal): T {
   const report = (error: unknown): void => {
     if (!isOpError(error) && !isDiskFull(error) && signal?.aborted !== true) sink.onMachineError?.(method, error);
   };

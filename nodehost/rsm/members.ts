@@ -20,12 +20,12 @@ import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import {
   type ConfigChange,
   type Membership,
+  memberAddressOf,
   membersOf,
   NO_MEMBERS,
   normalizedTarget,
   type Role,
   roleOf,
-  targetOf,
 } from "../../shared/types/membership.js";
 
 /** The result of applying a membership change: the new membership, or the reason for a refusal. */
@@ -191,7 +191,7 @@ function withMember(
 function shrunk(m: Membership, replicaId: ReplicaId, target: Target): Membership {
   const removed = new Set(m.removed);
   for (const [id] of membersOf(m)) if (id !== replicaId) removed.add(id);
-  const place = target === "" ? defined(targetOf(m, replicaId), "only a member is left over") : target;
+  const place = target === "" ? defined(memberAddressOf(m, replicaId), "only a member is left over") : target;
   return {
     lineage: m.lineage + 1,
     configChangeIndex: m.configChangeIndex,

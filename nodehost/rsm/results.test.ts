@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { runInNewContext } from "node:vm";
-import { resultsProblem } from "./results.js";
+import { batchResultsProblem } from "./results.js";
 
 test("a result may hold bytes of another realm", () => {
-  assert.equal(resultsProblem(runInNewContext("[{ value: 1, data: new Uint8Array(1) }]"), 1), undefined);
-  assert.match(resultsProblem([{ value: 1, data: [1] }], 1) ?? "", /data is a value of type Array/);
+  assert.equal(batchResultsProblem(runInNewContext("[{ value: 1, data: new Uint8Array(1) }]"), 1), undefined);
+  assert.match(batchResultsProblem([{ value: 1, data: [1] }], 1) ?? "", /data is a value of type Array/);
 });
 
 test("the problem with a result shows the invalid value and its type", () => {
@@ -23,5 +23,5 @@ test("the problem with a result shows the invalid value and its type", () => {
     [[{ value: 1, data: null }], /data is null/],
     [[{ value: 1, data: "x".repeat(1_000) }], /data is the string "x{59}…", expected bytes/],
   ];
-  for (const [results, problem] of cases) assert.match(resultsProblem(results, 1) ?? "", problem);
+  for (const [results, problem] of cases) assert.match(batchResultsProblem(results, 1) ?? "", problem);
 });

@@ -19,26 +19,26 @@ export class EntryFailure extends Error {
   readonly reason: unknown;
 
   constructor(index: Index, reason: unknown) {
-    super(failureText(reason));
+    super(errorTextWithoutStack(reason));
     this.index = index;
     this.reason = reason;
   }
 }
 
 /** Describes what is wrong with the results for a batch of `count` entries; undefined if they are valid. */
-export function resultsProblem(results: unknown, count: number): string | undefined {
+export function batchResultsProblem(results: unknown, count: number): string | undefined {
   if (!Array.isArray(results))
     return `update returned ${describeValue(results)}, expected an array with one result per entry`;
   if (results.length !== count) return `update returned ${results.length} results for ${count} entries`;
   for (const result of results) {
-    const problem = resultProblem(result);
+    const problem = entryResultProblem(result);
     if (problem !== undefined) return problem;
   }
   return undefined;
 }
 
 /** Describes what is wrong with the result for one entry; undefined if it is valid. */
-export function resultProblem(result: unknown): string | undefined {
+export function entryResultProblem(result: unknown): string | undefined {
   if (typeof result !== "object" || result === null || !("value" in result)) {
     return `update returned ${describeValue(result)} as a result, expected { value: integer, data?: bytes }`;
   }
@@ -92,6 +92,6 @@ export function copyIfBytes(value: unknown): unknown {
 /**
  * Returns the text of an error without its stack. The stack names files of this host, and so differs between replicas.
  */
-export function failureText(error: unknown): string {
+export function errorTextWithoutStack(error: unknown): string {
   return isError(error) ? `${error.name}: ${error.message}` : String(error);
 }

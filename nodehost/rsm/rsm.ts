@@ -15,22 +15,22 @@
  *   nor synced.
  */
 import { assert } from "../../shared/assert.js";
-import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
+import { errorText, isOpError, OpError, systemErrorCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
-import type { Priority } from "../../shared/scheduling/slicer.js";
+import type { ComputationPriority } from "../../shared/scheduling/slicer.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { Applier } from "./apply.js";
-import { Damage, isDamage } from "./damage.js";
+import { isCorruptionError, StateMachineCorruption } from "./damage.js";
 import { isDiskFullError } from "./disk-full.js";
 import { OnDiskStateMachineManager } from "./disk-machine.js";
-import { GuardedSource } from "./guarded-source.js";
-import { type Job, Jobs } from "./jobs.js";
+import { ErrorTrackingSnapshotSource } from "./guarded-source.js";
+import { type ReplicaJob, ReplicaJobs } from "./jobs.js";
 import { callAndReportErrors } from "./machine-errors.js";
 import { copyIfBytes, hashProblem } from "./results.js";
 import type { SessionAges } from "./sessions.js";
-import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
+import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import {
   asStreamableStateMachine,
   StateMachineSnapshotStream,
@@ -64,13 +64,13 @@ const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
   queries = 0;
-  damage: Damage | undefined;
+  damage: StateMachineCorruption | undefined;
   readonly #options: RsmOptions;
   readonly #applier: Applier;
   readonly #disk: OnDiskStateMachineManager | undefined;
-  readonly #jobs = new Jobs();
-  #saving: Job | undefined;
-  #streaming: Job | undefined;
+  readonly #jobs = new ReplicaJobs();
+  #saving: ReplicaJob | undefined;
+  #streaming: ReplicaJob | undefined;
   #restoring = false;
   /** True if the restore in progress has found the disk full. */
   #isRestoreDiskFull = false;
@@ -154,7 +154,7 @@ export class Rsm implements ReplicaStateMachine {
     } catch (error) {
       if (await isDiskFullError(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
       const what = `the machine cannot be opened: ${errorText(error)}`;
-      if (SHORTAGES.includes(systemCode(error))) {
+      if (SHORTAGES.includes(systemErrorCode(error))) {
         throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected", cause: error });
       }
       const failure = this.#applier.fail(0, what);
@@ -165,9 +165,9 @@ export class Rsm implements ReplicaStateMachine {
     if (kind === "onDisk") machine.reportDamageTo?.((error) => this.noteDamage(error).errorFor(error));
   }
 
-  noteDamage(error: OpError): Damage {
+  noteDamage(error: OpError): StateMachineCorruption {
     if (this.damage !== undefined) return this.damage;
-    this.damage = new Damage(error, this.#hasOtherVoter());
+    this.damage = new StateMachineCorruption(error, this.#hasOtherVoter());
     this.#options.sink.onDamaged?.();
     return this.damage;
   }
@@ -179,7 +179,7 @@ export class Rsm implements ReplicaStateMachine {
 
   /** Rethrows an error of the state machine. If the error reports damaged data, first records the damage. */
   #rethrow(error: unknown): never {
-    throw isDamage(error) ? this.noteDamage(error).errorFor(error) : error;
+    throw isCorruptionError(error) ? this.noteDamage(error).errorFor(error) : error;
   }
 
   enqueue(blocks: readonly EntryBlock[]): void {
@@ -350,7 +350,7 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  async #save(job: Job, again: boolean): Promise<SnapshotMeta> {
+  async #save(job: ReplicaJob, again: boolean): Promise<SnapshotMeta> {
     const { machine: owned, store } = this.#options;
     const release = this.#jobs.hold();
     try {
@@ -391,7 +391,7 @@ export class Rsm implements ReplicaStateMachine {
   async #savePrepared(
     header: SnapshotHeader,
     state: { readonly sessions: Uint8Array; readonly prepared: unknown },
-    job: Job,
+    job: ReplicaJob,
   ): Promise<SnapshotMeta> {
     const { sessions, prepared } = state;
     const { machine: owned, store } = this.#options;
@@ -422,7 +422,7 @@ export class Rsm implements ReplicaStateMachine {
    * not used for state machines of the kind "memory": their updates wait until the snapshot ends, so yielding would
    * make them wait longer.
    */
-  #sliced(sink: SnapshotSink, priority: Priority): SnapshotSink {
+  #sliced(sink: SnapshotSink, priority: ComputationPriority): SnapshotSink {
     const { slicer } = this.#options;
     return { write: (bytes) => sink.write(bytes).then(() => slicer?.nextStep(priority)) };
   }
@@ -443,7 +443,11 @@ export class Rsm implements ReplicaStateMachine {
    * Opens a snapshot stream, and resolves only when the stream is closed, so that `close` and `restore` wait for the
    * stream.
    */
-  async #stream(machine: StreamableStateMachine, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
+  async #stream(
+    machine: StreamableStateMachine,
+    job: ReplicaJob,
+    opened: (stream: SnapshotStream) => void,
+  ): Promise<void> {
     this.#streaming = job;
     try {
       const stream = await this.#openStream(machine, job.signal);
@@ -498,7 +502,7 @@ export class Rsm implements ReplicaStateMachine {
     return { ...place, membership: this.membership, compression: this.#options.snapshotCompression };
   }
 
-  #diskSnapshot(shrunk: boolean): DiskSnapshot | undefined {
+  #diskSnapshot(shrunk: boolean): OnDiskSnapshotInfo | undefined {
     const { disk } = this.#applier;
     return disk === undefined ? undefined : { machineIndex: disk.checkpointIndex(this.applied), shrunk };
   }
@@ -535,7 +539,7 @@ export class Rsm implements ReplicaStateMachine {
     const blocks = pace?.paced(stored) ?? stored;
     const { pieceBytes = Number.POSITIVE_INFINITY } = owned.kind === "memory" ? {} : owned.machine;
     // The restore has urgent priority, because the shard lacks this replica until the restore ends.
-    const source = new GuardedSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
+    const source = new ErrorTrackingSnapshotSource(slicer?.inPieces(blocks, pieceBytes, "urgent") ?? blocks);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);
@@ -553,7 +557,7 @@ export class Rsm implements ReplicaStateMachine {
     if (failure !== undefined) throw failure;
   }
 
-  #refuseIfDamaged(damage: Damage): void {
+  #refuseIfDamaged(damage: StateMachineCorruption): void {
     if (damage.verdict === "yields" || this.isHalted) throw damage.refusal();
   }
 

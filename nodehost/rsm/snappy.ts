@@ -7,7 +7,7 @@ import { compressSync, uncompressSync } from "snappy";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { errorText } from "../../shared/errors.js";
 import { type Entry, type EntryBlock, EntryCursor, entriesOf } from "../../shared/raft/block.js";
-import { expandBlock } from "../../shared/raft/compressed-block.js";
+import { uncompressBlock } from "../../shared/raft/compressed-block.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 
 export function isCompression(value: unknown): value is Compression {
@@ -37,12 +37,12 @@ export function uncompress(bytes: Uint8Array, bytesMax: number): Uint8Array {
  * if the block cannot be expanded.
  */
 export function decompressedEntriesOf(block: EntryBlock): Generator<Entry> {
-  return entriesOf(expandBlock(block, uncompress));
+  return entriesOf(uncompressBlock(block, uncompress));
 }
 
 /** Like `decompressedEntriesOf`, but returns a cursor. */
 export function decompressedEntryCursor(block: EntryBlock): EntryCursor {
-  return new EntryCursor(expandBlock(block, uncompress));
+  return new EntryCursor(uncompressBlock(block, uncompress));
 }
 
 /** A raw snappy stream begins with its decompressed length: seven bits per byte, lowest first. */

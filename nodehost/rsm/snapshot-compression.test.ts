@@ -7,9 +7,9 @@ import { hasCode } from "../../test/kit/rsm/rsm-kit.js";
 import { compress, uncompress } from "./snappy.js";
 import {
   encodeSnapshotHeader,
-  PAYLOAD_SNAPPY,
   SNAPSHOT_BLOCK_HEADER_BYTES,
   SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX,
+  SNAPSHOT_PAYLOAD_SNAPPY,
   type SnapshotHeader,
   sealSnapshotBlock,
 } from "./snapshot-format.js";
@@ -127,11 +127,17 @@ test("every flipped bit of a compressed file is detected and located", async () 
 
 test("a payload above the block size is refused before memory is allocated for it", () => {
   const bomb = compress(new Uint8Array(MAX + 1));
-  assert.throws(() => parsed(fileOf(Uint8Array.of(PAYLOAD_SNAPPY, ...bomb))), /262145 bytes when decompressed/);
+  assert.throws(
+    () => parsed(fileOf(Uint8Array.of(SNAPSHOT_PAYLOAD_SNAPPY, ...bomb))),
+    /262145 bytes when decompressed/,
+  );
   const claims = Buffer.from("ffffffff0f", "hex");
-  assert.throws(() => parsed(fileOf(Buffer.concat([Uint8Array.of(PAYLOAD_SNAPPY), claims]))), /4294967295 bytes when/);
+  assert.throws(
+    () => parsed(fileOf(Buffer.concat([Uint8Array.of(SNAPSHOT_PAYLOAD_SNAPPY), claims]))),
+    /4294967295 bytes when/,
+  );
   assert.throws(() => parsed(fileOf(Uint8Array.of(2, 1))), hasCode("DL_ERR_MALFORMED"));
-  const most = fileOf(Uint8Array.of(PAYLOAD_SNAPPY, ...compress(new Uint8Array(MAX))));
+  const most = fileOf(Uint8Array.of(SNAPSHOT_PAYLOAD_SNAPPY, ...compress(new Uint8Array(MAX))));
   assert.throws(() => parsed(most), /ends within its blockHeader/);
 });
 

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { readWhole } from "../../shared/files/port.js";
+import { readWholeFile } from "../../shared/files/port.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { NEVER, textOf } from "../../test/kit/rsm/rsm-kit.js";
@@ -147,7 +147,7 @@ async function checkFinalNames(disk: SimDisk, where: string): Promise<string[]> 
       assert.equal(await textOf(store.load(meta)), stateOf(index), `${where}: ${replica}/${name}`);
       for (const { fileId, path } of await store.files(meta)) {
         const expected = fileId === index ? MACHINE_BYTES : Buffer.alloc(0);
-        assert.equal(Buffer.compare(await readWhole(disk, path), expected), 0, `${where}: ${path}`);
+        assert.equal(Buffer.compare(await readWholeFile(disk, path), expected), 0, `${where}: ${path}`);
       }
       found.push(`${replica}/${name}`);
     }

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
-import { readWhole } from "../../shared/files/port.js";
+import { readWholeFile } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { FilingMachine, put } from "../../test/kit/rsm/filing-machine.js";
 import { block, drain, hasCode, key, NEVER, rig, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
-import { decodeFilesBlock, encodeFilesBlock, FileCollector } from "./snapshot-files.js";
+import { decodeFilesBlock, encodeFilesBlock, SnapshotFileCollector } from "./snapshot-files.js";
 import { SNAPSHOT_BLOCK_HEADER_BYTES } from "./snapshot-format.js";
 import { createSnapshotStore } from "./snapshot-store.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink } from "./state-machine.js";
@@ -57,7 +57,7 @@ async function threeFiles(disk: SimDisk): Promise<{ readonly store: SnapshotStor
 async function contents(disk: SimDisk, files: readonly SnapshotFileInfo[]): Promise<[number, string, string][]> {
   const found: [number, string, string][] = [];
   for (const { fileId, path, metadata } of files) {
-    const text = Buffer.from(await readWhole(disk, path)).toString();
+    const text = Buffer.from(await readWholeFile(disk, path)).toString();
     found.push([fileId, text.length > 20 ? `${text.length} bytes` : text, Buffer.from(metadata).toString()]);
   }
   return found;
@@ -65,7 +65,7 @@ async function contents(disk: SimDisk, files: readonly SnapshotFileInfo[]): Prom
 
 /** The format version in the header of a snapshot file. */
 async function versionOf(disk: SimDisk, { shardId, replicaId, directory }: SnapshotMeta): Promise<number> {
-  const bytes = await readWhole(disk, `/snapshots/${shardId}-${replicaId}/${directory}/snapshot.dls`);
+  const bytes = await readWholeFile(disk, `/snapshots/${shardId}-${replicaId}/${directory}/snapshot.dls`);
   return Buffer.from(bytes).readUInt32LE(8);
 }
 
@@ -120,7 +120,7 @@ test("damage of a list or a file, and a missing file, are detected and named", a
   const directory = `/snapshots/7-1/${meta.directory}`;
   const flipped = async (name: string, at: number): Promise<void> => {
     const path = `${directory}/${name}`;
-    const bytes = Buffer.from(await readWhole(disk, path));
+    const bytes = Buffer.from(await readWholeFile(disk, path));
     const index = at < 0 ? bytes.length + at : at;
     bytes[index] = (bytes[index] ?? 0) ^ 4;
     await put(disk, path, bytes);
@@ -258,7 +258,7 @@ test("addFile refuses a duplicate id, too much metadata, and a missing file", as
 test("a machine may reuse the buffer of a file's metadata", async () => {
   const disk = new SimDisk();
   await put(disk, "/machine/a", Buffer.from("a"));
-  const collector = new FileCollector(disk, "/machine", crc32);
+  const collector = new SnapshotFileCollector(disk, "/machine", crc32);
   const reused = Buffer.alloc(1);
   await Promise.all([1, 2].map((fileId) => collector.addFile(fileId, "/machine/a", reused.fill(fileId))));
   assert.deepEqual(

@@ -11,7 +11,7 @@ import { ByteReader, ByteWriter, copyBytes, MalformedError } from "../../shared/
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { readChunks, SnapshotFile } from "./snapshot-file.js";
@@ -137,7 +137,7 @@ export async function checkExternalFiles(
  * When a state machine adds files to the snapshot that is being saved, this class copies them into the snapshot's
  * directory.
  */
-export class FileCollector implements SnapshotFiles {
+export class SnapshotFileCollector implements SnapshotFiles {
   readonly #files: Files;
   readonly #directory: string;
   readonly #crc32: Crc32;
@@ -150,11 +150,12 @@ export class FileCollector implements SnapshotFiles {
   }
 
   async addFile(fileId: number, path: string, metadata: Uint8Array = new Uint8Array(0)): Promise<void> {
-    if (!isSafeUint(fileId)) throw invalid(`fileId is ${String(fileId)}, expected an integer from 0 on`);
-    if (this.#found.has(fileId)) throw invalid(`fileId ${fileId} was added already`);
-    if (this.#found.size >= LIMITS.snapshotFilesMax) throw invalid(`more than ${LIMITS.snapshotFilesMax} files`);
+    if (!isSafeUint(fileId)) throw invalidArgument(`fileId is ${String(fileId)}, expected an integer from 0 on`);
+    if (this.#found.has(fileId)) throw invalidArgument(`fileId ${fileId} was added already`);
+    if (this.#found.size >= LIMITS.snapshotFilesMax)
+      throw invalidArgument(`more than ${LIMITS.snapshotFilesMax} files`);
     if (metadata.length > LIMITS.snapshotFileMetadataBytesMax) {
-      throw invalid(`metadata of ${metadata.length} bytes, at most ${LIMITS.snapshotFileMetadataBytesMax}`);
+      throw invalidArgument(`metadata of ${metadata.length} bytes, at most ${LIMITS.snapshotFileMetadataBytesMax}`);
     }
     this.#found.set(fileId, undefined);
     const ownMetadata = new Uint8Array(metadata);
@@ -184,6 +185,6 @@ export class FileCollector implements SnapshotFiles {
 }
 
 /** Returns the total size of a snapshot's external files. */
-export function totalBytes(files: readonly ExternalFile[]): number {
+export function totalExternalFileBytes(files: readonly ExternalFile[]): number {
   return files.reduce((sum, file) => sum + file.sizeBytes, 0);
 }

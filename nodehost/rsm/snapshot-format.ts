@@ -38,7 +38,7 @@ import type { Index } from "../../shared/types/ids.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 
 /** The newest format version of snapshot files that this release can read. */
-export const SNAPSHOT_VERSION = 4;
+export const SNAPSHOT_FORMAT_VERSION_MAX = 4;
 const VERSION_WITHOUT_SESSIONS = 1;
 const VERSION_WITH_SESSIONS = 2;
 const VERSION_ON_DISK = 3;
@@ -48,8 +48,8 @@ const FLAG_ON_DISK = 2;
 const FLAG_COMPRESSED = 4;
 const FLAG_FILES = 8;
 /** Values of the first byte of each payload in a file with FLAG_COMPRESSED. */
-export const PAYLOAD_PLAIN = 0;
-export const PAYLOAD_SNAPPY = 1;
+export const SNAPSHOT_PAYLOAD_PLAIN = 0;
+export const SNAPSHOT_PAYLOAD_SNAPPY = 1;
 /** Added to a block's length field to mark it as the block that lists the external files. */
 export const FILES_BLOCK_MARK = 0x8000_0000;
 export const SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX = 256 * 1024;
@@ -68,7 +68,7 @@ const MAGIC = new TextEncoder().encode("DLSNAPSH");
 const END_MAGIC = new TextEncoder().encode("DLSNPEND");
 
 /** Additional content of the snapshot of an on-disk state machine. */
-export interface DiskSnapshot {
+export interface OnDiskSnapshotInfo {
   /**
    * Index of the last entry that was given to the state machine. This index is below the snapshot's index if the later
    * entries have no command for the state machine, as with no-ops.
@@ -81,7 +81,7 @@ export interface DiskSnapshot {
 /** The header of a snapshot file. */
 export interface SnapshotHeader extends Omit<SnapshotMeta, "sizeBytes" | "directory"> {
   /** Set only in the snapshot of an on-disk state machine. */
-  readonly disk?: DiskSnapshot | undefined;
+  readonly disk?: OnDiskSnapshotInfo | undefined;
   /** Default "none". */
   readonly compression?: Compression | undefined;
   /** The snapshot has external files. Default false. */
@@ -137,8 +137,8 @@ export function snapshotHeaderLength(prefix: Uint8Array): number {
   const r = new ByteReader(prefix);
   if (!equal(r.bytes(MAGIC.length), MAGIC)) throw new MalformedError("this is not a snapshot file");
   const version = r.u32();
-  if (version > SNAPSHOT_VERSION) {
-    throw new OpError("DL_ERR_VERSION", `snapshot version ${version}, expected at most ${SNAPSHOT_VERSION}`);
+  if (version > SNAPSHOT_FORMAT_VERSION_MAX) {
+    throw new OpError("DL_ERR_VERSION", `snapshot version ${version}, expected at most ${SNAPSHOT_FORMAT_VERSION_MAX}`);
   }
   if (version < 1) throw new MalformedError(`invalid snapshot version ${version}`);
   const length = r.u32();

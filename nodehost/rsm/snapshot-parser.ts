@@ -16,10 +16,10 @@ import {
   decodeSnapshotHeader,
   decodeSnapshotTrailer,
   FILES_BLOCK_MARK,
-  PAYLOAD_PLAIN,
-  PAYLOAD_SNAPPY,
   SNAPSHOT_BLOCK_HEADER_BYTES,
   SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX,
+  SNAPSHOT_PAYLOAD_PLAIN,
+  SNAPSHOT_PAYLOAD_SNAPPY,
   SNAPSHOT_PREFIX_BYTES,
   SNAPSHOT_TRAILER_BYTES,
   type SnapshotHeader,
@@ -235,7 +235,7 @@ export class SnapshotParser {
 function plainOf(stored: Uint8Array): Uint8Array {
   const form = stored[0];
   const payload = stored.subarray(1);
-  if (form === PAYLOAD_SNAPPY) return uncompress(payload, SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX);
-  if (form === PAYLOAD_PLAIN) return payload;
+  if (form === SNAPSHOT_PAYLOAD_SNAPPY) return uncompress(payload, SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX);
+  if (form === SNAPSHOT_PAYLOAD_PLAIN) return payload;
   throw new MalformedError(`unknown payload encoding ${form}`);
 }

@@ -14,7 +14,7 @@ import { SnapshotWriter } from "./snapshot-writer.js";
 type Chunks = AsyncIterable<Uint8Array>;
 
 /** The header fields and the payload that `copyTo` writes instead of the original ones. */
-export interface SnapshotChange {
+export interface SnapshotCopyOverrides {
   readonly header: Partial<SnapshotHeader>;
   readonly payload: (original: Chunks) => Chunks;
 }
@@ -68,7 +68,7 @@ export class SnapshotReader {
    * Writes the snapshot to `output` with a changed header and payload. The bytes passed to `output` may be used only
    * until the promise from `output` settles.
    */
-  async copyTo(output: (bytes: Uint8Array) => Promise<void>, change: SnapshotChange): Promise<void> {
+  async copyTo(output: (bytes: Uint8Array) => Promise<void>, change: SnapshotCopyOverrides): Promise<void> {
     try {
       const writer = new SnapshotWriter(this.#crc32, output);
       await writer.begin({ ...(await this.#head()), ...change.header }, this.#sessions);

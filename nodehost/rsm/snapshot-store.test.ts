@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -70,7 +70,7 @@ for (const [name, on] of [
       const payload = Buffer.from(Array.from({ length: 700_000 }, (_, i) => (i * 13) & 0xff));
       const meta = await store.create(header(258), (sink) => sink.write(payload), NEVER);
       assert.equal(meta.directory, "snapshot-0000000000000102");
-      assert.equal((await readWhole(files, pathOf(place, meta))).length, meta.sizeBytes);
+      assert.equal((await readWholeFile(files, pathOf(place, meta))).length, meta.sizeBytes);
       assert.equal(Buffer.compare(await collected(store.load(meta)), payload), 0);
       const sent = await collected(store.readFile(meta));
       assert.equal(sent.length, meta.sizeBytes);
@@ -136,7 +136,7 @@ for (const [name, on] of [
       const { store, files } = place;
       const meta = await create(store, 20);
       const path = pathOf(place, meta);
-      const whole = await readWhole(files, path);
+      const whole = await readWholeFile(files, path);
       const rewrite = async (bytes: Uint8Array): Promise<void> => {
         const handle = await files.open(path, {});
         await handle.truncate(bytes.length);

@@ -9,16 +9,16 @@
  * removes the snapshots that have no record.
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { isOpError, OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
+import { isOpError, OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { BrokenTransfers } from "./broken-transfers.js";
+import { PartialSnapshots } from "./broken-transfers.js";
 import { IncomingSnapshot } from "./incoming-snapshot.js";
 import { readChunks, SnapshotFile } from "./snapshot-file.js";
-import { checkExternalFiles, FileCollector, totalBytes } from "./snapshot-files.js";
-import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
+import { checkExternalFiles, SnapshotFileCollector, totalExternalFileBytes } from "./snapshot-files.js";
+import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotParser } from "./snapshot-parser.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { SnapshotFileInfo, SnapshotFiles, SnapshotSink, SnapshotSource } from "./state-machine.js";
@@ -64,7 +64,7 @@ class FileSnapshotStore implements SnapshotStore {
   readonly #files: Files;
   readonly #directory: string;
   readonly #crc32: Crc32;
-  readonly #broken: BrokenTransfers;
+  readonly #broken: PartialSnapshots;
   /** Makes the names of this process's temporary directories unique. */
   #attempts = 0;
 
@@ -72,7 +72,7 @@ class FileSnapshotStore implements SnapshotStore {
     this.#files = options.files;
     this.#directory = options.directory;
     this.#crc32 = options.crc32;
-    this.#broken = new BrokenTransfers(options.files);
+    this.#broken = new PartialSnapshots(options.files);
   }
 
   async create(
@@ -85,7 +85,7 @@ class FileSnapshotStore implements SnapshotStore {
       header.replicaId,
       { header, suffix: "generating" },
       async (directory) => {
-        const collector = new FileCollector(this.#files, directory, this.#crc32);
+        const collector = new SnapshotFileCollector(this.#files, directory, this.#crc32);
         const file = await SnapshotFile.create(this.#files, `${directory}/${FILE_NAME}`);
         try {
           const writer = new SnapshotWriter(this.#crc32, (bytes) => {
@@ -99,7 +99,7 @@ class FileSnapshotStore implements SnapshotStore {
           signal.throwIfAborted();
           if (newHeader !== undefined) await file.replaceStart(newHeader);
           await file.sync();
-          return file.sizeBytes + totalBytes(listed);
+          return file.sizeBytes + totalExternalFileBytes(listed);
         } finally {
           await file.close();
         }
@@ -163,7 +163,7 @@ class FileSnapshotStore implements SnapshotStore {
     return this.#stored(meta).load(onSessions);
   }
 
-  async describe(meta: SnapshotMeta): Promise<DiskSnapshot | undefined> {
+  async describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo | undefined> {
     return (await this.#stored(meta).head()).header.disk;
   }
 
@@ -299,7 +299,7 @@ class FileSnapshotStore implements SnapshotStore {
       }
       parser.end();
       await checkExternalFiles(this.#files, path, parser.files, this.#crc32);
-      return sizeBytes + totalBytes(parser.files);
+      return sizeBytes + totalExternalFileBytes(parser.files);
     } catch (error) {
       if (!isDamage(error)) throw error;
       const slash = path.lastIndexOf("/");
@@ -315,7 +315,7 @@ class FileSnapshotStore implements SnapshotStore {
       await this.#files.rename(`${directory}/${name}`, renamed);
     } catch (error) {
       // ENOENT: a concurrent call has already renamed the directory and will remove it.
-      if (systemCode(error) !== "ENOENT") throw error;
+      if (systemErrorCode(error) !== "ENOENT") throw error;
       return;
     }
     await this.#files.syncDirectory(directory);
@@ -342,7 +342,7 @@ class FileSnapshotStore implements SnapshotStore {
 
 function isDamage(error: unknown): boolean {
   return (
-    systemCode(error) === "ENOENT" ||
+    systemErrorCode(error) === "ENOENT" ||
     (isOpError(error) && ["DL_ERR_LOGDB_CORRUPT", "DL_ERR_VERSION"].includes(error.code))
   );
 }

@@ -10,10 +10,10 @@ import {
   chainBlockCrc,
   encodeSnapshotHeader,
   encodeSnapshotTrailer,
-  PAYLOAD_PLAIN,
-  PAYLOAD_SNAPPY,
   SNAPSHOT_BLOCK_HEADER_BYTES,
   SNAPSHOT_BLOCK_PAYLOAD_BYTES_MAX,
+  SNAPSHOT_PAYLOAD_PLAIN,
+  SNAPSHOT_PAYLOAD_SNAPPY,
   type SnapshotHeader,
   sealSnapshotBlock,
 } from "./snapshot-format.js";
@@ -118,7 +118,7 @@ function compressed(plain: Uint8Array): Uint8Array {
   const isShorter = packed.length < payload.length;
   const stored = isShorter ? packed : payload;
   const block = new Uint8Array(SNAPSHOT_BLOCK_HEADER_BYTES + 1 + stored.length);
-  block[SNAPSHOT_BLOCK_HEADER_BYTES] = isShorter ? PAYLOAD_SNAPPY : PAYLOAD_PLAIN;
+  block[SNAPSHOT_BLOCK_HEADER_BYTES] = isShorter ? SNAPSHOT_PAYLOAD_SNAPPY : SNAPSHOT_PAYLOAD_PLAIN;
   block.set(stored, SNAPSHOT_BLOCK_HEADER_BYTES + 1);
   return block;
 }

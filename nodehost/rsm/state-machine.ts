@@ -99,7 +99,7 @@ export interface StateMachine {
    */
   updateBatch?(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]>;
   /** @internal */
-  readonly partialUpdate?: PartialUpdate;
+  readonly partialUpdate?: PartialBatchUpdater;
   /**
    * Answers a query of `syncRead`, `readLocalNode` or `staleRead`. Must not change state. The application chooses the
    * types of query and answer (through gRPC: bytes). Errors are thrown to the caller.
@@ -149,7 +149,7 @@ export interface ConcurrentStateMachine {
    */
   readonly pieceBytes?: number;
   /** @internal */
-  readonly partialUpdate?: PartialUpdate;
+  readonly partialUpdate?: PartialBatchUpdater;
   /** Last call, once: releases all resources. */
   close(): void | Promise<void>;
   /** As in StateMachine. */
@@ -201,9 +201,9 @@ export interface OnDiskStateMachine {
   /** As in ConcurrentStateMachine. @internal */
   readonly pieceBytes?: number;
   /** @internal */
-  readonly partialUpdate?: PartialUpdate;
+  readonly partialUpdate?: PartialBatchUpdater;
   /** Passes the host's environment to a built-in state machine. Called before `open`. @internal */
-  useHostEnv?(env: DiskHostEnv): void;
+  useHostEnv?(env: OnDiskStateMachineEnv): void;
   /** True while reads are likely to wait for the disk. Only then does the host ask for prefetches. @internal */
   readonly isPageCacheCold?: boolean;
   /**
@@ -213,7 +213,9 @@ export interface OnDiskStateMachine {
   prefetchEntries?(entries: readonly SmEntry[]): Promise<unknown> | undefined;
   /** Like `prefetchEntries`, for the data that `lookup` will need. Never rejects. @internal */
   prefetchQuery?(query: unknown): Promise<unknown> | undefined;
-  /** True if the state machine was opened after a crash, and its `CHECK_DATA` method has not passed yet. @internal */
+  /**
+   * True if the state machine was opened after a crash, and its `VERIFY_CHECKSUMS` method has not passed yet. @internal
+   */
   readonly awaitsDataCheck?: boolean;
   /**
    * Called after `open` on a state machine that has other ways of reading than `lookup`. If such a read finds damaged
@@ -228,7 +230,7 @@ export interface OnDiskStateMachine {
  * for entries that were not applied.
  * @internal
  */
-export interface PartialUpdate {
+export interface PartialBatchUpdater {
   /**
    * The original `update` or `updateBatch` method, for which `apply` stands in. If the state machine's current method
    * differs from `replaces`, the application has replaced the method, and the host calls the replacement instead of
@@ -249,7 +251,7 @@ export interface PartialUpdate {
  * The environment that a host gives to built-in on-disk state machines. A host that provides this environment also
  * checks the data of those state machines after a crash. @internal
  */
-export interface DiskHostEnv extends Pick<Env, "logger" | "now"> {
+export interface OnDiskStateMachineEnv extends Pick<Env, "logger" | "now"> {
   readonly changes?: UncommittedChangeBudget;
   readonly shared?: SharedStoreResources;
 }

@@ -5,7 +5,7 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { OpError, systemCode, toDiskOpError } from "../../shared/errors.js";
+import { OpError, systemErrorCode, toDiskOpError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
@@ -173,7 +173,7 @@ export class StoredSnapshot {
   }
 
   #explained(error: unknown, path: string): unknown {
-    return systemCode(error) === "ENOENT"
+    return systemErrorCode(error) === "ENOENT"
       ? new OpError(CODE, `${path} is missing`, { cause: error })
       : toDiskOpError(error, path);
   }

@@ -14,9 +14,9 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
-import type { Damage } from "./damage.js";
+import type { StateMachineCorruption } from "./damage.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";
-import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
+import type { OnDiskSnapshotInfo, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {
   ConcurrentStateMachine,
@@ -36,7 +36,7 @@ export type StateMachineWithKind =
   | { readonly kind: "onDisk"; readonly machine: OnDiskStateMachine };
 
 /** Receives the outcome of applied entries during `run`, in log order. */
-export interface RsmSink {
+export interface RsmListener {
   /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
   /** As `onResult`, but the client session rejected the entry, so it was not applied. Every replica rejects it. */
@@ -73,7 +73,7 @@ export interface RsmOptions {
   readonly machine: StateMachineWithKind;
   /** Membership before the first entry: the initial voters with lineage 0 and config change index 0, or empty. */
   readonly membership: Membership;
-  readonly sink: RsmSink;
+  readonly sink: RsmListener;
   readonly store: SnapshotStore;
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
@@ -175,7 +175,7 @@ export interface ReplicaStateMachine {
    */
   readonly isReplaceable?: boolean;
   /** Set once the state machine's data was found damaged. */
-  readonly damage?: Damage | undefined;
+  readonly damage?: StateMachineCorruption | undefined;
   /**
    * True if an update has found damaged data. Nothing is applied or read any more, unless a snapshot replaces the
    * state.
@@ -271,7 +271,7 @@ export interface SnapshotStore {
    * Reads the header fields that only snapshots of on-disk state machines have; undefined for other kinds. Rejects with
    * DL_ERR_LOGDB_CORRUPT.
    */
-  describe(meta: SnapshotMeta): Promise<DiskSnapshot | undefined>;
+  describe(meta: SnapshotMeta): Promise<OnDiskSnapshotInfo | undefined>;
   /**
    * Checks the external files of a stored snapshot, and returns them in ascending order of id. A DL_ERR_LOGDB_CORRUPT
    * error names the file.

@@ -9,8 +9,8 @@
 import {
   errorTextWithSourceLine,
   type KitDisk,
-  SavedFiles,
   type StateMachineTestDriver,
+  TestSnapshotFiles,
 } from "../rsm/machine-driver.js";
 import type { MachinePlace } from "../rsm/state-machine.js";
 
@@ -103,7 +103,7 @@ export class OnDiskMachineCheck {
     const few = Math.max(0, Math.min(3, half - 1));
     const source = await open(await disk.place(), [0, 0]);
     await source.machine.apply(0, half, 1);
-    const saved = await source.machine.save(new SavedFiles(disk));
+    const saved = await source.machine.save(new TestSnapshotFiles(disk));
     await source.machine.close();
     const place = await disk.place();
     const { machine } = await open(place, [0, 0]);

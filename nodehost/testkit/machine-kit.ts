@@ -22,14 +22,14 @@ import { type BytesInput, inputBytesList } from "../../shared/input/input-bytes.
 import { STATE_MACHINE_KINDS } from "../api/check-options.js";
 import { checkStateMachineMethods, createAppStateMachine } from "../rsm/create-machine.js";
 import {
-  concat,
+  concatChunks,
   copySnapshotWrite,
   errorTextWithSourceLine,
   type KitDisk,
   NEVER_ABORTED_SIGNAL,
-  SavedFiles,
   type SavedTestSnapshot,
   StateMachineTestDriver,
+  TestSnapshotFiles,
 } from "../rsm/machine-driver.js";
 import { hashProblem, openResultProblem } from "../rsm/results.js";
 import type { App, MachinePlace } from "../rsm/state-machine.js";
@@ -154,7 +154,7 @@ class Check {
 
   async #moment(reference: StateMachineTestDriver, at: number): Promise<Moment> {
     const hash = await reference.hash();
-    return { at, hash, saved: await this.#try("snapshot", () => reference.save(new SavedFiles(this.#disk))) };
+    return { at, hash, saved: await this.#try("snapshot", () => reference.save(new TestSnapshotFiles(this.#disk))) };
   }
 
   #warnIfHashIsConstant(hashes: readonly (string | undefined)[]): void {
@@ -282,9 +282,9 @@ class Check {
     await writer.apply(next, Math.min(this.#commands.length, next + 3), 2);
     next = Math.min(this.#commands.length, next + 3);
     const done = await this.#try("point-in-time", async () => {
-      const files = new SavedFiles(this.#disk);
+      const files = new TestSnapshotFiles(this.#disk);
       await machine.saveSnapshot(prepared, sink, NEVER_ABORTED_SIGNAL, files);
-      await reader.recover({ bytes: concat(chunks), files: await files.list() }, 4096, this.#disk);
+      await reader.recover({ bytes: concatChunks(chunks), files: await files.list() }, 4096, this.#disk);
       return true;
     });
     const found = await reader.hash();

@@ -5,28 +5,37 @@
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
+import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../shared/access/option-check.js";
 import type { ClientCallOptions } from "../../shared/client/index.js";
 import { Administration } from "../../shared/client/objects/administration.js";
-import { createFollowTransport, createShardFinders, type DataRoute } from "../../shared/client/objects/data-calls.js";
+import {
+  createFindPageReaders,
+  createFollowTransport,
+  type KeyspaceCallRoute,
+} from "../../shared/client/objects/data-calls.js";
 import { existsAsCaller, readExistsCallerOption } from "../../shared/client/objects/exists.js";
 import { deriveIdempotentClientIds } from "../../shared/client/objects/idempotency-key.js";
 import type { FeedClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { NO_SUCCESSORS } from "../../shared/client/objects/successors.js";
 import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
-import { SLOTS } from "../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { invalid, mismatch } from "../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../shared/input/arguments.js";
 import { LIMITS } from "../../shared/limits.js";
 import {
   CallWarnings,
-  checkKeysOptions,
   extractCallerOption,
   type OnWarning,
+  warnOfUnknownKeysOptions,
 } from "../../shared/objects/call-warnings.js";
-import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
+import {
+  checkObjectKey,
+  type ObjectDefinition,
+  type ObjectHandle,
+  type ObjectWatch,
+} from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
@@ -36,9 +45,9 @@ import {
   followCollection,
   parseFollowOptions,
 } from "../../shared/objects/follow.js";
-import { handleOf } from "../../shared/objects/handle.js";
+import { createObjectHandle } from "../../shared/objects/handle.js";
 import {
-  createOperationCaller,
+  createShardOperationCaller,
   type FailingTask,
   type ObjectRecord,
   type ObjectShardStatus,
@@ -46,17 +55,17 @@ import {
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import { UNLIMITED_CAPACITY } from "../../shared/types/capacity.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
-import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
-import { type Attachment, attach, type WebServer } from "../../shared/web/gateway/attach.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { type Attachment, attachGateway, type WebServer } from "../../shared/web/gateway/attach.js";
 import type { AttachOptions } from "../../shared/web/gateway/options.js";
-import { runOnHost, statusOf } from "../objects/admin/shard-operations.js";
+import { objectShardStatusOf, runHostOperation } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
-import type { EffectHost } from "../objects/run/effect-host.js";
+import type { EffectLimiter } from "../objects/run/effect-host.js";
 import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { levelEntry } from "../objects/state/entry.js";
+import { featureLevelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 import { ErrorCauseTracker } from "./test-causes.js";
 import { keysAsArrayAndGenerator } from "./test-keys.js";
@@ -103,13 +112,13 @@ export class TestObjects extends Administration implements FeedClient {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
   readonly #application: Application;
-  readonly #effects: EffectHost;
+  readonly #effects: EffectLimiter;
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #causes = new ErrorCauseTracker();
   readonly #warnings = new CallWarnings();
-  readonly #check = new OptionCheck("TestObjects");
+  readonly #check = new IgnoredOptionWarner("TestObjects");
   readonly #attachments = new Set<Attachment>();
   readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
@@ -139,14 +148,14 @@ export class TestObjects extends Administration implements FeedClient {
       call: callObject,
       feed: async () => {
         await this.setChangeLog(true);
-        const shards = async () => [{ shardId: SHARD, firstSlot: 0, lastSlot: SLOTS - 1 }];
+        const shards = async () => [{ shardId: SHARD, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 }];
         const route = this.#route(undefined);
         return { route, successors: NO_SUCCESSORS, closed: this.#closing.signal, shards, now: () => this.#nowMs };
       },
     });
     // Check for a `map` method instead of an array, because an iterator also has `map` and works here.
     if (typeof definitions?.map !== "function") {
-      throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
+      throw invalidArgument("TestObjects needs an array, as in new TestObjects([Account])");
     }
     const byName = new Map(definitions.map((definition) => [definition.name, definition]));
     const random = {
@@ -164,7 +173,7 @@ export class TestObjects extends Administration implements FeedClient {
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName);
-    this.#machine.update([{ index: 1, cmd: levelEntry(FEATURE_LEVEL) }]);
+    this.#machine.update([{ index: 1, cmd: featureLevelEntry(FEATURE_LEVEL_MAX) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -178,14 +187,19 @@ export class TestObjects extends Administration implements FeedClient {
    * the effects that have failed permanently and have no `failed` handler. Those effects have the field `givenUp`.
    */
   get failing(): readonly FailingTask[] {
-    const { failing, givenUp = [] } = statusOf({ shardId: SHARD, machine: this.#machine, time: () => this.#nowMs });
+    const { failing, givenUp = [] } = objectShardStatusOf({
+      shardId: SHARD,
+      machine: this.#machine,
+      time: () => this.#nowMs,
+    });
     return [...failing, ...givenUp];
   }
 
   /** Lets time pass. Each alarm, timer, retry and timeout that becomes due runs at its own time. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + Math.ceil(ms);
-    if (Number.isNaN(endMs)) throw invalid(mismatch("the time of advance", ms, "a number of milliseconds"));
+    if (Number.isNaN(endMs))
+      throw invalidArgument(describeMismatch("the time of advance", ms, "a number of milliseconds"));
     this.#resume();
     await this.#settled();
     do {
@@ -212,8 +226,9 @@ export class TestObjects extends Administration implements FeedClient {
   ): void {
     const { effects = {} } = this.#machine.definitions.get(definition.name) ?? {};
     if (!Object.hasOwn(effects, name))
-      throw invalid(`TestObjects was given no definition with the effect ${definition.name}.${name}`);
-    if (typeof run !== "function") throw invalid(`the replacement of ${definition.name}.${name} must be a function`);
+      throw invalidArgument(`TestObjects was given no definition with the effect ${definition.name}.${name}`);
+    if (typeof run !== "function")
+      throw invalidArgument(`the replacement of ${definition.name}.${name} must be a function`);
     this.#replaced.set(`${definition.name} ${name}`, run as EffectDefinition["run"]);
   }
 
@@ -249,7 +264,7 @@ export class TestObjects extends Administration implements FeedClient {
   ): ObjectHandle<Definition> {
     const { caller, ...others } = typeof options === "object" && options !== null ? options : { caller: options };
     const { idempotencyKey, signal } = checkObjectOptions(others);
-    return handleOf(nameOf(definition), key, {
+    return createObjectHandle(nameOf(definition), key, {
       call: async (call) => {
         // Do not use `#ready` here: one more await would let the calls of effects overtake this call.
         await this.#started;
@@ -319,7 +334,7 @@ export class TestObjects extends Administration implements FeedClient {
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
     const onWarning = this.#warnings.at(this.keys);
-    checkKeysOptions(options, Object.keys(CALL_OPTIONS), onWarning);
+    warnOfUnknownKeysOptions(options, Object.keys(CALL_OPTION_NAMES), onWarning);
     const type = nameOf(definition);
     const hasExpired = this.#replica.reads.leftOut("keys", type);
     const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
@@ -344,7 +359,7 @@ export class TestObjects extends Administration implements FeedClient {
     key: string,
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
-    checkKey(key);
+    checkObjectKey(key);
     const caller = readExistsCallerOption(options, this.#check);
     await this.#ready(options?.signal);
     const type = nameOf(definition);
@@ -375,7 +390,7 @@ export class TestObjects extends Administration implements FeedClient {
     const { caller, others } = extractCallerOption(options, onWarning);
     await this.#started;
     try {
-      yield* findAcrossShards(createShardFinders(this.#route(caller), [SHARD]), target, others, onWarning);
+      yield* findAcrossShards(createFindPageReaders(this.#route(caller), [SHARD]), target, others, onWarning);
     } catch (error) {
       throw this.#causes.explain(error);
     }
@@ -422,7 +437,7 @@ export class TestObjects extends Administration implements FeedClient {
 
   /** Resolves to the status of the single shard, which holds all objects. */
   async status(): Promise<ObjectShardStatus[]> {
-    return [await createOperationCaller((call) => this.#operate(call))(SHARD, "status", undefined)];
+    return [await createShardOperationCaller((call) => this.#operate(call))(SHARD, "status", undefined)];
   }
 
   /**
@@ -435,7 +450,7 @@ export class TestObjects extends Administration implements FeedClient {
       call: (call) => this.#ready().then(() => this.#settling(call)),
       watch: (query, signal) => this.#watchUntilClosed(query, [signal], { needsAuthorize: true }),
     });
-    const attachment = attach(server, options, route, () => this.#attachments.delete(attachment));
+    const attachment = attachGateway(server, options, route, () => this.#attachments.delete(attachment));
     this.#attachments.add(attachment);
     return attachment;
   }
@@ -454,10 +469,10 @@ export class TestObjects extends Administration implements FeedClient {
     // If the admin operation `amend` comes from `retry`, it makes failing tasks run again. Wait for those tasks.
     if (call.name === "amend") return await this.#settling(call);
     const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
-    return runOnHost(host, call) ?? (await this.#replica.calls.call(call, {}));
+    return runHostOperation(host, call) ?? (await this.#replica.calls.call(call, {}));
   }
 
-  #route(caller: string | undefined): DataRoute {
+  #route(caller: string | undefined): KeyspaceCallRoute {
     return {
       caller,
       call: (call) => {
@@ -509,7 +524,7 @@ export class TestObjects extends Administration implements FeedClient {
       capacity: UNLIMITED_CAPACITY,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.calls.call(call, options) },
       time: () => this.#nowMs,
-      level: () => FEATURE_LEVEL,
+      level: () => FEATURE_LEVEL_MAX,
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
@@ -535,7 +550,7 @@ export class TestObjects extends Administration implements FeedClient {
     for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
       const value = query(this.#machine);
       // Wait for the next change. The wait rejects when `signal` aborts, which ends the loop.
-      if (value === UNCHANGED || Buffer.compare(value, last) === 0) {
+      if (value === WATCH_ANSWER_UNCHANGED || Buffer.compare(value, last) === 0) {
         await once(this.#changes, "change", { signal }).catch(() => {});
         continue;
       }

@@ -12,7 +12,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { isUuid, type ReplicaId } from "../../shared/types/ids.js";
 import {
   dataPaths,
-  EXPORTED_SNAPSHOT,
+  EXPORT_SNAPSHOT_FILE,
   executeImportPlan,
   type ImportedReplica,
   type ImportReport,
@@ -20,7 +20,7 @@ import {
   openIdentity,
   planImport,
   plannedImportReport,
-  readExport,
+  readExportDescription,
   readIdentity,
   usedReplicaIds,
 } from "../api/index.js";
@@ -66,8 +66,8 @@ async function importFrom(options: ImportOptions): Promise<ImportReport> {
 export async function exportedIds(from: string): Promise<ReadonlySet<ReplicaId>> {
   const files = createRealFiles();
   const { crc32 } = createRealEnv();
-  await readExport(files, from);
-  const header = await readSnapshotHeader(files, path.join(from, EXPORTED_SNAPSHOT), crc32);
+  await readExportDescription(files, from);
+  const header = await readSnapshotHeader(files, path.join(from, EXPORT_SNAPSHOT_FILE), crc32);
   return usedReplicaIds(header.membership);
 }
 

@@ -12,7 +12,7 @@ import {
   reconfigureShard,
   type SurvivorOptions,
 } from "./index.js";
-import { parseToken, tokenOf } from "./survivors.js";
+import { encodeSurvivorToken, parseSurvivorToken } from "./survivors.js";
 
 type Plan = Omit<ReconfigureOptions, "dataDir" | "shardId">;
 
@@ -198,11 +198,11 @@ test("a token is refused after any typing error, and for another shard or deploy
   for (let i = 0; i < 500; i++) {
     const end = { lineage: draw(), lastTerm: draw(), lastIndex: draw(2 ** 50) };
     const survivor = { ...end, replicaId: draw(), highestId: draw(), votingIds: [draw(), draw()] };
-    const token = tokenOf(survivor, scope);
-    assert.deepEqual(parseToken(token, scope), survivor);
+    const token = encodeSurvivorToken(survivor, scope);
+    assert.deepEqual(parseSurvivorToken(token, scope), survivor);
     const at = draw(token.length);
     const typed = token.slice(0, at) + "0123456789.-e ".charAt(draw(16)) + token.slice(at + draw(3));
-    if (typed !== token) assert.throws(() => parseToken(typed, scope), refusal);
-    assert.throws(() => parseToken(token, { ...scope, [i % 2 ? "shardId" : "deploymentId"]: 3 }), refusal);
+    if (typed !== token) assert.throws(() => parseSurvivorToken(typed, scope), refusal);
+    assert.throws(() => parseSurvivorToken(token, { ...scope, [i % 2 ? "shardId" : "deploymentId"]: 3 }), refusal);
   }
 });

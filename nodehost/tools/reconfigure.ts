@@ -29,12 +29,12 @@ import {
   withTypedDiskErrors,
 } from "./open-data.js";
 import {
-  type MembershipPlan,
-  parseToken,
-  planMembership,
+  encodeSurvivorToken,
+  parseSurvivorToken,
+  planRecoveryMembership,
+  type RecoveryMembershipPlan,
   type Survivor,
-  type TokenScope,
-  tokenOf,
+  type SurvivorTokenScope,
 } from "./survivors.js";
 
 /** A shard in the data directory of a stopped host. */
@@ -81,7 +81,9 @@ export interface ReconfigureReport {
  * masters manage the shard.
  */
 export function describeSurvivor(options: SurvivorOptions): Promise<string> {
-  return withReplica(options, async (data, replica, scope) => tokenOf(await survivorOf(data, replica), scope));
+  return withReplica(options, async (data, replica, scope) =>
+    encodeSurvivorToken(await survivorOf(data, replica), scope),
+  );
 }
 
 /**
@@ -108,7 +110,7 @@ export function reconfigureShard(options: ReconfigureOptions): Promise<Reconfigu
       ? await isInstalled(data, replica, plan)
       : data.logDb.isRemoved({ shardId, replicaId: formerReplicaId });
     if (isDone) return { ...report, done: true };
-    if (!options.survivors.includes(tokenOf(await survivorOf(data, replica), scope))) {
+    if (!options.survivors.includes(encodeSurvivorToken(await survivorOf(data, replica), scope))) {
       throw rejected(replica, "has changed since its token was made: stop all hosts, and use new tokens on each");
     }
     if (options.dryRun === true) return { ...report, done: false };
@@ -119,7 +121,7 @@ export function reconfigureShard(options: ReconfigureOptions): Promise<Reconfigu
 
 function withReplica<T>(
   options: SurvivorOptions,
-  work: (data: OpenDataDirectory, replica: RecoveredReplica, scope: TokenScope) => Promise<T>,
+  work: (data: OpenDataDirectory, replica: RecoveredReplica, scope: SurvivorTokenScope) => Promise<T>,
 ): Promise<T> {
   const { shardId, dataDir } = options;
   return withTypedDiskErrors(`reconfiguring shard ${shardId}`, () =>
@@ -131,12 +133,12 @@ function withReplica<T>(
   );
 }
 
-function planOf({ survivors, members, force }: ReconfigureOptions, scope: TokenScope): MembershipPlan {
+function planOf({ survivors, members, force }: ReconfigureOptions, scope: SurvivorTokenScope): RecoveryMembershipPlan {
   if (!Array.isArray(survivors)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `survivors is ${String(survivors)}, expected an array of tokens`);
   }
-  const parsed = survivors.map((token) => parseToken(token, scope));
-  const plan = planMembership(parsed, members);
+  const parsed = survivors.map((token) => parseSurvivorToken(token, scope));
+  const plan = planRecoveryMembership(parsed, members);
   if (plan.hasQuorum || force === true) return plan;
   const missing = plan.source.votingIds.filter((id) => !plan.newIds.has(id)).join(", ");
   const what = `the survivors of shard ${scope.shardId} are not a quorum: replica ${missing} may have newer writes`;
@@ -172,7 +174,7 @@ async function survivorOf({ logDb, snapshots }: OpenDataDirectory, replica: Reco
 async function isInstalled(
   { logDb }: OpenDataDirectory,
   replica: RecoveredReplica,
-  plan: MembershipPlan,
+  plan: RecoveryMembershipPlan,
 ): Promise<boolean> {
   const membership = await membershipAtLogEnd(logDb, replica);
   const found = [...membersOf(membership)];
@@ -185,7 +187,7 @@ async function isInstalled(
  * first entry makes it the only voter, so no other member has to acknowledge the entries. They are therefore marked
  * committed.
  */
-function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, crc32: Crc32): LogUpdate {
+function sourceUpdate(replica: RecoveredReplica, { members }: RecoveryMembershipPlan, crc32: Crc32): LogUpdate {
   const { shardId, replicaId, hardState, last } = replica;
   const changes: ConfigChange[] = [];
   for (const [id, target] of members) {

@@ -5,10 +5,10 @@
  */
 
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { invalid } from "../../shared/input/arguments.js";
+import { invalidArgument } from "../../shared/input/arguments.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import { normalizedTarget } from "../../shared/types/membership.js";
-import { checkMembers, checkTarget } from "../api/index.js";
+import { checkMembers, checkMemberTarget } from "../api/index.js";
 
 /** A replica that still has its data: where its log ends, and the shard's membership at that point. */
 export interface Survivor {
@@ -23,14 +23,16 @@ export interface Survivor {
 }
 
 /** The shard and deployment for which a survivor's token is valid. The token's checksum covers both. */
-export interface TokenScope {
+export interface SurvivorTokenScope {
   readonly deploymentId: number;
   readonly shardId: ShardId;
   readonly crc32: Crc32;
 }
 
-/** The new membership of a shard that is recovered from its surviving replicas, as `planMembership` computes it. */
-export interface MembershipPlan {
+/**
+ * The new membership of a shard that is recovered from its surviving replicas, as `planRecoveryMembership` computes it.
+ */
+export interface RecoveryMembershipPlan {
   /** The survivor with the most complete log. It has every acknowledged write that any survivor has. */
   readonly source: Survivor;
   /** The new replica id of each survivor. Only the source keeps its id, because the others get an empty log. */
@@ -41,37 +43,43 @@ export interface MembershipPlan {
 }
 
 /** Encodes a survivor as a token: a string with a checksum, which the operator copies to the other hosts. */
-export function tokenOf(survivor: Survivor, { deploymentId, shardId, crc32 }: TokenScope): string {
+export function encodeSurvivorToken(survivor: Survivor, { deploymentId, shardId, crc32 }: SurvivorTokenScope): string {
   const { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds } = survivor;
   const text = [replicaId, lineage, lastTerm, lastIndex, highestId, ...votingIds].join(".");
   const checksum = crc32(new TextEncoder().encode(`${deploymentId}.${shardId}.${text}`));
   return `${text}-${checksum.toString(16)}`;
 }
 
-/** The inverse of `tokenOf`. Throws DL_ERR_INVALID_ARGUMENT if the token is damaged, or is not valid in `scope`. */
-export function parseToken(token: string, scope: TokenScope): Survivor {
+/**
+ * The inverse of `encodeSurvivorToken`. Throws DL_ERR_INVALID_ARGUMENT if the token is damaged, or is not valid in
+ * `scope`.
+ */
+export function parseSurvivorToken(token: string, scope: SurvivorTokenScope): Survivor {
   const numbers = (String(token).match(/\d+(?=[.-])/g) ?? []).map(Number);
   const [replicaId = 0, lineage = 0, lastTerm = 0, lastIndex = 0, highestId = 0, ...votingIds] = numbers;
   const survivor = { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds };
-  if (tokenOf(survivor, scope) === token) return survivor;
+  if (encodeSurvivorToken(survivor, scope) === token) return survivor;
   const expected = `a token of shard ${scope.shardId} of this deployment: copy it again from its host`;
-  throw invalid(`survivors has ${JSON.stringify(token)}, expected ${expected}`);
+  throw invalidArgument(`survivors has ${JSON.stringify(token)}, expected ${expected}`);
 }
 
 /**
  * Chooses the survivor with the most complete log, and assigns new ids to the others. `wanted` lists the future
  * members, with the survivors under their current ids.
  */
-export function planMembership(survivors: readonly Survivor[], wanted: ReadonlyMap<ReplicaId, Target>): MembershipPlan {
+export function planRecoveryMembership(
+  survivors: readonly Survivor[],
+  wanted: ReadonlyMap<ReplicaId, Target>,
+): RecoveryMembershipPlan {
   const [source, ...others] = [...survivors].sort(
     (a, b) =>
       b.lineage - a.lineage || b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || a.replicaId - b.replicaId,
   );
-  if (source === undefined) throw invalid("survivors is empty, expected the token of each surviving replica");
+  if (source === undefined) throw invalidArgument("survivors is empty, expected the token of each surviving replica");
   const outdated = others.find(({ lineage }) => lineage !== source.lineage);
   if (outdated !== undefined) {
     const what = `replica ${outdated.replicaId} missed a recovery of the shard, so its log cannot be compared`;
-    throw invalid(`${what}: leave it out, or repeat that recovery with its tokens`);
+    throw invalidArgument(`${what}: leave it out, or repeat that recovery with its tokens`);
   }
   const ids = survivors.map(({ replicaId }) => replicaId).sort((a, b) => a - b);
   const highestId = Math.max(...survivors.map((survivor) => survivor.highestId));
@@ -87,16 +95,19 @@ export function planMembership(survivors: readonly Survivor[], wanted: ReadonlyM
 function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly ReplicaId[], highestId: ReplicaId): void {
   checkMembers("members", wanted);
   for (const [i, id] of ids.entries()) {
-    if (ids.indexOf(id) !== i) throw invalid(`survivors has replica ${id} twice, expected one token of each`);
-    if (!wanted.has(id)) throw invalid(`members lacks the survivor ${id}: add it, and remove it when the shard runs`);
+    if (ids.indexOf(id) !== i) throw invalidArgument(`survivors has replica ${id} twice, expected one token of each`);
+    if (!wanted.has(id))
+      throw invalidArgument(`members lacks the survivor ${id}: add it, and remove it when the shard runs`);
   }
   const targets = new Set<Target>();
   for (const [id, target] of wanted) {
-    checkTarget(target);
+    checkMemberTarget(target);
     if (targets.has(normalizedTarget(target)))
-      throw invalid(`members has ${target} twice, expected one replica per host`);
+      throw invalidArgument(`members has ${target} twice, expected one replica per host`);
     targets.add(normalizedTarget(target));
     if (id > highestId || ids.includes(id)) continue;
-    throw invalid(`survivors lacks replica ${id}: add its token, or if its data is lost, use an id above ${highestId}`);
+    throw invalidArgument(
+      `survivors lacks replica ${id}: add its token, or if its data is lost, use an id above ${highestId}`,
+    );
   }
 }

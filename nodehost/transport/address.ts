@@ -21,6 +21,6 @@ export function isAddress(target: string): boolean {
 }
 
 /** True if `host` stands for all network interfaces of this machine. Other hosts cannot connect to such an address. */
-export function isWildcard(host: string): boolean {
+export function isWildcardHost(host: string): boolean {
   return host === "0.0.0.0" || host === "::";
 }

@@ -14,15 +14,15 @@ import { FRAME_HEADER_BYTES, FrameKind, FrameReader, type FrameSink } from "./fr
 import {
   HANDSHAKE_BYTES_MAX,
   Lane,
-  readError,
+  readErrorFromPeer,
   readHello,
-  toOpError,
-  writeAccept,
+  toErrorForPeer,
+  writeAcceptFrame,
   writeHello,
-  writeRefuse,
+  writeRefuseFrame,
 } from "./hello.js";
 import type { Hello } from "./port.js";
-import { isTlsGreeting, ONLY_PEER_USES_TLS_MESSAGE, TLS_ALERT, tlsErrorOf } from "./tls-link.js";
+import { isTlsHandshakeStart, ONLY_PEER_USES_TLS_MESSAGE, TLS_PROTOCOL_VERSION_ALERT, tlsErrorOf } from "./tls-link.js";
 
 /** Why a connection ended. */
 export interface ConnectionCloseReason {
@@ -31,7 +31,10 @@ export interface ConnectionCloseReason {
   readonly refusedBy: "us" | "peer" | undefined;
 }
 
-/** The object that uses a `Connection`. It decides whether to admit the peer, and receives the connection's events. */
+/**
+ * The object that uses a `TransportConnection`. It decides whether to admit the peer, and receives the connection's
+ * events.
+ */
 export interface ConnectionOwner {
   /** Throws an OpError to refuse the peer. */
   admit(peer: Hello, lane: Lane): void;
@@ -44,8 +47,8 @@ export interface ConnectionOwner {
   gone(): void;
 }
 
-/** The socket of a new `Connection`, the transport that it belongs to, and the owner that gets its events. */
-export interface ConnectionOptions {
+/** The socket of a new `TransportConnection`, the transport that it belongs to, and the owner that gets its events. */
+export interface TransportConnectionOptions {
   /** True if the socket connects to a host name, which needs a DNS lookup, and not to an IP address. */
   readonly needsLookup?: boolean;
   readonly core: TransportCore;
@@ -61,7 +64,7 @@ export interface ConnectionOptions {
 }
 
 /** One TCP connection between two hosts. It runs the handshake, and then passes incoming frames to its owner. */
-export class Connection implements FrameSink, Closable {
+export class TransportConnection implements FrameSink, Closable {
   readonly #core: TransportCore;
   readonly #socket: Socket;
   readonly #owner: ConnectionOwner;
@@ -74,7 +77,7 @@ export class Connection implements FrameSink, Closable {
   #peer: Hello | undefined;
   #deadline: TimerHandle;
 
-  constructor(options: ConnectionOptions) {
+  constructor(options: TransportConnectionOptions) {
     const { core, socket } = options;
     this.#core = core;
     this.#socket = socket;
@@ -172,7 +175,7 @@ export class Connection implements FrameSink, Closable {
 
   onFrame(kind: number, frame: Uint8Array, durableSequence: number): boolean {
     if (kind === FrameKind.Refuse && this.#state !== "over") {
-      this.#fail({ error: readError(new ByteReader(frame, FRAME_HEADER_BYTES)), refusedBy: "peer" });
+      this.#fail({ error: readErrorFromPeer(new ByteReader(frame, FRAME_HEADER_BYTES)), refusedBy: "peer" });
     } else if (this.#state === "open") {
       this.#owner.frame(kind, frame, durableSequence);
     } else if (this.#state === "hello" && kind === FrameKind.Hello) {
@@ -203,13 +206,13 @@ export class Connection implements FrameSink, Closable {
       this.#reader.push(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length));
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      if (this.#state === "hello" && !this.#dialing && isTlsGreeting(chunk)) this.#rejectTlsClient();
+      if (this.#state === "hello" && !this.#dialing && isTlsHandshakeStart(chunk)) this.#rejectTlsClient();
       else this.#malformed(error);
     }
   }
 
   #malformed(cause: MalformedError): void {
-    const error = toOpError(cause);
+    const error = toErrorForPeer(cause);
     this.#core.malformed(this.#peer?.raftAddress ?? this.#socket.remoteAddress ?? "unknown", error);
     // A peer that has not sent a hello gets no answer.
     if (this.#peer === undefined) this.fail(error);
@@ -220,7 +223,7 @@ export class Connection implements FrameSink, Closable {
   #rejectTlsClient(): void {
     const error = new OpError("DL_ERR_TLS", ONLY_PEER_USES_TLS_MESSAGE);
     this.#core.malformed(this.#socket.remoteAddress ?? "unknown", error);
-    this.finish(TLS_ALERT);
+    this.finish(TLS_PROTOCOL_VERSION_ALERT);
     this.#owner.closed({ error, refusedBy: undefined });
   }
 
@@ -239,12 +242,12 @@ export class Connection implements FrameSink, Closable {
       this.#core.admit(hello);
       this.#owner.admit(hello, lane);
     } catch (cause) {
-      this.#refuse(w, toOpError(cause));
+      this.#refuse(w, toErrorForPeer(cause));
       return;
     }
     this.#state = "answer";
     if (this.#dialing) return;
-    writeAccept(w, this.#core.env.crc32);
+    writeAcceptFrame(w, this.#core.env.crc32);
     this.write(w.finish());
   }
 
@@ -253,7 +256,7 @@ export class Connection implements FrameSink, Closable {
     if (this.#peer === undefined) throw new MalformedError("accept before hello");
     if (this.#dialing) {
       const w = new ByteWriter(32);
-      writeAccept(w, core.env.crc32);
+      writeAcceptFrame(w, core.env.crc32);
       this.write(w.finish());
     }
     this.#state = "open";
@@ -270,7 +273,7 @@ export class Connection implements FrameSink, Closable {
 
   #refuse(w: ByteWriter, error: OpError): void {
     this.#core.counters.refusedConnections += 1;
-    writeRefuse(w, error, this.#core.env.crc32);
+    writeRefuseFrame(w, error, this.#core.env.crc32);
     this.finish(w.finish());
     this.#owner.closed({ error, refusedBy: "us" });
   }

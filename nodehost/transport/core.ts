@@ -11,7 +11,7 @@ import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
 import { JoinBuffer } from "./frame.js";
-import { checkCompatible, checkPeerNotTooOld, completeHello, type LocalHello } from "./hello.js";
+import { checkPeerCompatible, checkPeerNotTooOld, completeHello, type LocalHello } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import type { AddressBook, Hello, TransportHandler, TransportStats } from "./port.js";
@@ -128,7 +128,7 @@ export class TransportCore {
   /** Throws an OpError if this peer must be refused. */
   admit(peer: Hello): void {
     const local = this.hello();
-    checkCompatible(local, peer);
+    checkPeerCompatible(local, peer);
     checkPeerNotTooOld(local, peer);
     this.handler.onHello(peer);
   }

@@ -62,14 +62,14 @@ export function beginFrame(w: ByteWriter, kind: FrameKind): number {
  * need not be the last one in `w`.
  */
 export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: number, crc: Crc32): void {
-  sealParts([w.view().subarray(range.start, range.end)], durableSequence, crc);
+  sealFrameParts([w.view().subarray(range.start, range.end)], durableSequence, crc);
 }
 
 /**
  * Fills in the length, checksum and sequence in the header of a frame that consists of `parts`. The first part contains
  * the whole header.
  */
-export function sealParts(parts: readonly Uint8Array[], durableSequence: number, crc: Crc32): void {
+export function sealFrameParts(parts: readonly Uint8Array[], durableSequence: number, crc: Crc32): void {
   const head = defined(parts[0], "a frame has a header");
   putU64(head, 12, durableSequence);
   let length = 0;

@@ -34,7 +34,7 @@ export const Lane = { Messages: 0, Snapshot: 1 } as const;
 export type Lane = (typeof Lane)[keyof typeof Lane];
 
 /** The content of a Hello frame: the sender's identity, and the purpose of the connection. */
-export interface Greeting {
+export interface HelloFrameBody {
   readonly lane: Lane;
   readonly hello: HelloWithBuild;
 }
@@ -96,7 +96,7 @@ export function completeHello(local: LocalHello, raftAddress: string): HelloWith
 }
 
 /** Throws an OpError to refuse a peer that belongs to another deployment or has an incompatible protocol version. */
-export function checkCompatible(local: Hello, peer: Hello): void {
+export function checkPeerCompatible(local: Hello, peer: Hello): void {
   if (local.deploymentId !== peer.deploymentId) {
     const detail = `deployment ${peer.deploymentId} at ${peer.raftAddress}, expected ${local.deploymentId}`;
     throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", detail);
@@ -135,7 +135,7 @@ export function checkExpectedHost(target: Target, peer: Hello): void {
 }
 
 /** Appends a Hello frame, with which each side of a connection introduces itself. */
-export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void {
+export function writeHello(w: ByteWriter, greeting: HelloFrameBody, crc: Crc32): void {
   const { hello, lane } = greeting;
   const start = beginFrame(w, FrameKind.Hello);
   w.u32(HELLO_MAGIC).u8(lane).u8(0).u16(hello.wireVersionMin).u16(hello.wireVersionMax).u64(hello.deploymentId);
@@ -154,7 +154,7 @@ export function writeHello(w: ByteWriter, greeting: Greeting, crc: Crc32): void 
 }
 
 /** Decodes the body of a Hello frame. Throws MalformedError. */
-export function readHello(r: ByteReader): Greeting {
+export function readHello(r: ByteReader): HelloFrameBody {
   if (r.u32() !== HELLO_MAGIC) throw new MalformedError("the peer's first frame is not a Drumline handshake");
   const lane = r.u8();
   if (lane !== Lane.Messages && lane !== Lane.Snapshot) throw new MalformedError(`unknown lane ${lane}`);
@@ -201,20 +201,20 @@ function checkRaftAddress(text: string): void {
 }
 
 /** Appends an Accept frame, which tells the peer that this host accepts its handshake. */
-export function writeAccept(w: ByteWriter, crc: Crc32): void {
+export function writeAcceptFrame(w: ByteWriter, crc: Crc32): void {
   const start = beginFrame(w, FrameKind.Accept);
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
 /** Appends a Refuse frame, which tells the peer why this host refuses the connection. */
-export function writeRefuse(w: ByteWriter, error: OpError, crc: Crc32): void {
+export function writeRefuseFrame(w: ByteWriter, error: OpError, crc: Crc32): void {
   const start = beginFrame(w, FrameKind.Refuse);
-  writeError(w, error);
+  writeErrorForPeer(w, error);
   sealFrame(w, { start, end: w.length }, 0, crc);
 }
 
-/** Appends the code and the truncated message of an error to the body of a frame. `readError` decodes them. */
-export function writeError(w: ByteWriter, error: OpError): void {
+/** Appends the code and the truncated message of an error to the body of a frame. `readErrorFromPeer` decodes them. */
+export function writeErrorForPeer(w: ByteWriter, error: OpError): void {
   w.text(error.code).text(error.message.slice(0, DETAIL_CHARS_MAX));
 }
 
@@ -222,7 +222,7 @@ export function writeError(w: ByteWriter, error: OpError): void {
 export const PEER_ERROR_PREFIX = "the peer answered: ";
 
 /** Decodes an error from the peer. A code that this version does not know becomes DL_ERR_REJECTED. */
-export function readError(r: ByteReader): OpError {
+export function readErrorFromPeer(r: ByteReader): OpError {
   const code = r.text();
   const detail = r.text();
   if (isErrorCode(code)) return new OpError(code, `${PEER_ERROR_PREFIX}${detail}`);
@@ -230,7 +230,7 @@ export function readError(r: ByteReader): OpError {
 }
 
 /** Converts any thrown value to an error that can be sent to a peer. */
-export function toOpError(error: unknown): OpError {
+export function toErrorForPeer(error: unknown): OpError {
   if (isOpError(error)) return error;
   if (error instanceof MalformedError) return new OpError("DL_ERR_MALFORMED", error.message);
   return new OpError("DL_ERR_REJECTED", errorText(error), { cause: error });

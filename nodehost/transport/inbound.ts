@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { ByteReader, MalformedError } from "../../shared/codec/bytes.js";
 import type { TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { Connection, type ConnectionCloseReason, type ConnectionOwner } from "./connection.js";
+import { type ConnectionCloseReason, type ConnectionOwner, TransportConnection } from "./connection.js";
 import type { TransportCore } from "./core.js";
 import { FRAME_HEADER_BYTES, FrameKind } from "./frame.js";
 import { encodeEmptyFrame, Lane } from "./hello.js";
@@ -24,15 +24,15 @@ export interface InboundTransport {
   takeSnapshotSlot(): boolean;
   freeSnapshotSlot(): void;
   /** Called when a peer was accepted. */
-  greeted(inbound: Inbound, peer: Hello): void;
-  ended(inbound: Inbound): void;
+  greeted(inbound: InboundConnection, peer: Hello): void;
+  ended(inbound: InboundConnection): void;
 }
 
 /** A connection that this host has accepted. It receives either Raft messages or one snapshot. */
-export class Inbound implements ConnectionOwner {
+export class InboundConnection implements ConnectionOwner {
   readonly #host: InboundTransport;
   readonly #core: TransportCore;
-  readonly #connection: Connection;
+  readonly #connection: TransportConnection;
   #peer: Hello | undefined;
   #receiver: SnapshotReceiver | undefined;
   #hasSlot = false;
@@ -42,7 +42,7 @@ export class Inbound implements ConnectionOwner {
   constructor(host: InboundTransport, socket: Socket, refusal?: OpError) {
     this.#host = host;
     this.#core = host.core;
-    this.#connection = new Connection({ core: host.core, socket, owner: this, refusal });
+    this.#connection = new TransportConnection({ core: host.core, socket, owner: this, refusal });
   }
 
   /** Hello of the peer, after both sides have accepted. */

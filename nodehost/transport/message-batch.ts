@@ -9,7 +9,7 @@ import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
-import { beginFrame, FrameKind, sealParts } from "./frame.js";
+import { beginFrame, FrameKind, sealFrameParts } from "./frame.js";
 import type { BlockSink, MessageEncoder } from "./message-codec.js";
 import { writePulse } from "./pulse-codec.js";
 
@@ -93,14 +93,14 @@ export class MessageBatch implements BlockSink {
     const written = Buffer.from(this.#writer.view());
     if (this.#frames.length === 1 && this.#attachedBytes === 0) {
       const parts = [written];
-      sealParts(parts, durableSequence, this.#crc);
+      sealFrameParts(parts, durableSequence, this.#crc);
       this.clear();
       return parts;
     }
     const all: Uint8Array[] = [];
     for (const [i, frame] of this.#frames.entries()) {
       const parts = partsOf(frame, written, this.#frames[i + 1]?.start ?? written.length);
-      sealParts(parts, durableSequence, this.#crc);
+      sealFrameParts(parts, durableSequence, this.#crc);
       all.push(...parts);
     }
     this.clear();

@@ -12,13 +12,13 @@ import { fc } from "../../test/kit/fast-check.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
 import {
   numberedMessage,
+  SAMPLE_SNAPSHOT_HEADER,
   sampleBlock,
-  sampleHeader,
   sampleMessages,
   samplePulses,
 } from "../testkit/transport/suite-kit.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";
-import { Lane, readError, readHello, writeAccept, writeHello, writeRefuse } from "./hello.js";
+import { Lane, readErrorFromPeer, readHello, writeAcceptFrame, writeHello, writeRefuseFrame } from "./hello.js";
 import { MessageBatch } from "./message-batch.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
 import { readPulse, writePulse } from "./pulse-codec.js";
@@ -77,12 +77,12 @@ function goldenFrames(): Map<string, Uint8Array> {
   writeHello(w, { lane: Lane.Snapshot, hello }, crc32);
   frames.set("hello", w.finish());
   w.reset();
-  writeAccept(w, crc32);
+  writeAcceptFrame(w, crc32);
   frames.set("accept", w.finish());
   w.reset();
-  writeRefuse(w, new OpError("DL_ERR_DATA_STALE", "sequence 5, seen 9"), crc32);
+  writeRefuseFrame(w, new OpError("DL_ERR_DATA_STALE", "sequence 5, seen 9"), crc32);
   frames.set("refuse", w.finish());
-  frames.set("snapshot header", encodeSnapshotHeader(sampleHeader, crc32));
+  frames.set("snapshot header", encodeSnapshotHeader(SAMPLE_SNAPSHOT_HEADER, crc32));
   frames.set("snapshot chunk", encodeSnapshotChunk(65_536, new Uint8Array([1, 2, 3]), crc32));
   frames.set("snapshot end", encodeSnapshotEnd(65_539, 0x12345678, crc32));
   frames.set("snapshot stored", encodeSnapshotStatus(undefined, crc32));
@@ -200,7 +200,7 @@ test("random and mutated bytes give MalformedError or messages, never anything e
     (f) => decoder.decode(f, 0),
     (f) => decoder.decode(f, Math.min(f.length, FRAME_HEADER_BYTES)),
     (f) => readHello(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
-    (f) => readError(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
+    (f) => readErrorFromPeer(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
     (f) => readPulse(new ByteReader(f, Math.min(f.length, FRAME_HEADER_BYTES))),
     (f) => decodeSnapshotHeader(f),
     (f) => decodeSnapshotChunk(f),

@@ -37,13 +37,19 @@ import { assertNever } from "../../shared/assert.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { Slab } from "../../shared/codec/slab.js";
-import { BLOCK_BYTES_MAX, type BlockBody, type EntryBlock, openBlock, openBody } from "../../shared/raft/block.js";
+import {
+  BLOCK_BYTES_MAX,
+  type BlockBody,
+  type EntryBlock,
+  parseBlock,
+  parseForwardedBlockBody,
+} from "../../shared/raft/block.js";
 import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
 import {
   HostMessageType,
   IDENTITY_VERDICTS,
   MessageType,
-  REFUSAL_REASONS,
+  PROPOSAL_REFUSAL_REASONS,
   type WireMessage,
 } from "../../shared/raft/message.js";
 
@@ -154,7 +160,7 @@ export class MessageEncoder {
         return;
       case MessageType.ProposeRefused:
         this.#put(w, m.type, this.#extra(m.incarnation, m.firstSequence, m.count));
-        w.u8(REFUSAL_REASONS.indexOf(m.reason));
+        w.u8(PROPOSAL_REFUSAL_REASONS.indexOf(m.reason));
         return;
       case HostMessageType.IdentityQuery:
         this.#put(w, m.type, this.#extra(m.nonce, 0, 0));
@@ -324,7 +330,7 @@ export class MessageDecoder {
       case MessageType.ProposeRefused: {
         const range = { incarnation: incarnation(a), firstSequence: b, count: c };
         // An unknown reason comes from a later version. Treat it as "busy": the proposer may retry.
-        return { type, shardId, from, to, term, lineage, ...range, reason: REFUSAL_REASONS[r.u8()] ?? "busy" };
+        return { type, shardId, from, to, term, lineage, ...range, reason: PROPOSAL_REFUSAL_REASONS[r.u8()] ?? "busy" };
       }
       case HostMessageType.IdentityQuery:
         return { type, shardId, from, to, term, lineage, nonce: a };
@@ -358,7 +364,7 @@ export class MessageDecoder {
     for (let i = 0; i < count; i++) {
       const skipped = r.u32();
       const entries = r.u32();
-      const block = openBlock(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)), shardId, this.#crc);
+      const block = parseBlock(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)), shardId, this.#crc);
       if (entries === 0 || skipped + entries > block.baseCount) {
         throw new MalformedError(`block ${i}: entries ${skipped} + ${entries} of ${block.baseCount}`);
       }
@@ -375,7 +381,7 @@ export class MessageDecoder {
   }
 
   #body(r: ByteReader): BlockBody {
-    return openBody(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)));
+    return parseForwardedBlockBody(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)));
   }
 }
 

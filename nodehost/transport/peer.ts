@@ -15,28 +15,28 @@ import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { parseAddress } from "./address.js";
-import { Connection, type ConnectionCloseReason, type ConnectionOwner } from "./connection.js";
+import { type ConnectionCloseReason, type ConnectionOwner, TransportConnection } from "./connection.js";
 import type { TransportCore } from "./core.js";
 import { FrameKind } from "./frame.js";
-import { checkExpectedHost, encodeEmptyFrame, Lane, toOpError } from "./hello.js";
+import { checkExpectedHost, encodeEmptyFrame, Lane, toErrorForPeer } from "./hello.js";
 import { reconnectDelayMs } from "./limits.js";
 import { MessageBatch } from "./message-batch.js";
 import type { Hello } from "./port.js";
-import { connectTo } from "./tls-link.js";
+import { openPeerSocket } from "./tls-link.js";
 
 /** Opens a connection to `host:port`; the name is resolved again each time. Throws DL_ERR_INVALID_ADDRESS. */
-export function dial(core: TransportCore, address: string, lane: Lane, owner: ConnectionOwner): Connection {
+export function dial(core: TransportCore, address: string, lane: Lane, owner: ConnectionOwner): TransportConnection {
   const { host, port } = parseAddress(address);
   if (port === 0) throw new OpError("DL_ERR_INVALID_ADDRESS", `${address} has no port`);
-  const socket = connectTo({ host, port }, core.tls);
+  const socket = openPeerSocket({ host, port }, core.tls);
   if (socket instanceof TLSSocket) socket.once("secureConnect", () => core.tlsPeers?.add(socket));
-  return new Connection({ core, socket, owner, lane, needsLookup: isIP(host) === 0 });
+  return new TransportConnection({ core, socket, owner, lane, needsLookup: isIP(host) === 0 });
 }
 
 /**
  * The outgoing connection for messages to one other host, with its batch of unsent messages and its reconnect backoff.
  */
-export class Peer implements ConnectionOwner {
+export class OutboundPeerConnection implements ConnectionOwner {
   readonly target: Target;
   /** True while this peer is in the transport's list of peers to flush. The transport sets this flag. */
   unflushed = false;
@@ -48,7 +48,7 @@ export class Peer implements ConnectionOwner {
   held = false;
   readonly #core: TransportCore;
   readonly #batch: MessageBatch;
-  #connection: Connection | undefined;
+  #connection: TransportConnection | undefined;
   #address = "";
   /** Bytes that the socket had not sent after the last flush. */
   #backlogBytes = 0;
@@ -84,7 +84,10 @@ export class Peer implements ConnectionOwner {
       // Encoding fails only if the message contains a name above 64 KiB. Drop the message, as an unreliable network
       // would, and continue.
       this.#core.counters.messagesDropped += 1;
-      this.#core.env.logger.error({ target: this.target, error: toOpError(error).message }, "message not encodable");
+      this.#core.env.logger.error(
+        { target: this.target, error: toErrorForPeer(error).message },
+        "message not encodable",
+      );
     }
     return true;
   }
@@ -105,7 +108,7 @@ export class Peer implements ConnectionOwner {
     return this.#connection?.open === true ? this.#connection.peer : undefined;
   }
 
-  #hasCapacity(connection: Connection): boolean {
+  #hasCapacity(connection: TransportConnection): boolean {
     const { limits } = this.#core;
     const waiting = this.#batch.byteLength;
     if (!connection.open) return waiting < limits.connectBufferBytesMax;
@@ -156,13 +159,13 @@ export class Peer implements ConnectionOwner {
   }
 
   /** If the receiver has not acknowledged bytes in time, breaks the connection and returns true. */
-  #isDead(connection: Connection, now: TimeMs): boolean {
+  #isDead(connection: TransportConnection, now: TimeMs): boolean {
     if (this.#unackedSince === 0 || now - this.#unackedSince <= this.#core.limits.ackTimeoutMs) return false;
     connection.fail(new OpError("DL_ERR_UNREACHABLE", "bytes were not acknowledged in time"));
     return true;
   }
 
-  #write(connection: Connection, now: TimeMs, durableSequence: number): void {
+  #write(connection: TransportConnection, now: TimeMs, durableSequence: number): void {
     this.#core.counters.messagesSent += this.#batch.count;
     if (this.#unackedSince === 0) this.#unackedSince = now;
     this.#beatDue = false;
@@ -172,7 +175,7 @@ export class Peer implements ConnectionOwner {
     this.#backlogBytes = connection.backlogBytes;
   }
 
-  #moved(connection: Connection): boolean {
+  #moved(connection: TransportConnection): boolean {
     const address = this.#core.resolve(this.target);
     if (address === undefined || address === this.#address) return false;
     connection.abandon();
@@ -180,7 +183,7 @@ export class Peer implements ConnectionOwner {
     return true;
   }
 
-  #reconnect(): Connection | undefined {
+  #reconnect(): TransportConnection | undefined {
     const core = this.#core;
     if (!core.started || core.env.now() < this.#nextAttemptAt) return undefined;
     const address = core.resolve(this.target);
@@ -196,7 +199,7 @@ export class Peer implements ConnectionOwner {
     try {
       this.#connection = dial(core, address, Lane.Messages, this);
     } catch (error) {
-      this.#failed(toOpError(error));
+      this.#failed(toErrorForPeer(error));
     }
     return this.#connection;
   }

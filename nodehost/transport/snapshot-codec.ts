@@ -14,7 +14,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { OpError } from "../../shared/errors.js";
 import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, sealFrame } from "./frame.js";
-import { readError, writeError } from "./hello.js";
+import { readErrorFromPeer, writeErrorForPeer } from "./hello.js";
 import type { SnapshotHeader } from "./port.js";
 
 export function encodeSnapshotHeader(header: SnapshotHeader, crc: Crc32): Uint8Array {
@@ -97,7 +97,7 @@ export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Ui
   const w = new ByteWriter();
   const start = beginFrame(w, FrameKind.SnapshotStatus);
   w.u8(error === undefined ? 1 : 0);
-  if (error !== undefined) writeError(w, error);
+  if (error !== undefined) writeErrorForPeer(w, error);
   sealFrame(w, { start, end: w.length }, 0, crc);
   return w.finish();
 }
@@ -105,7 +105,7 @@ export function encodeSnapshotStatus(error: OpError | undefined, crc: Crc32): Ui
 /** Decodes the receiver's final status. Returns its error, or undefined if the snapshot was stored. */
 export function decodeSnapshotStatus(frame: Uint8Array): OpError | undefined {
   const r = new ByteReader(frame, FRAME_HEADER_BYTES);
-  const error = r.bool() ? undefined : readError(r);
+  const error = r.bool() ? undefined : readErrorFromPeer(r);
   r.end();
   return error;
 }

@@ -10,7 +10,7 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { FrameKind } from "./frame.js";
-import { encodeEmptyFrame, toOpError } from "./hello.js";
+import { encodeEmptyFrame, toErrorForPeer } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import type { SnapshotChunks, SnapshotHeader } from "./port.js";
 import {
@@ -35,7 +35,7 @@ export interface StreamLink {
 }
 
 /** The options of a `SnapshotReceiver`. `store` saves the snapshot, and `done` is called once, when the stream ends. */
-export interface ReceiverOptions {
+export interface SnapshotReceiverOptions {
   readonly env: Env;
   readonly limits: TransportLimits;
   readonly link: StreamLink;
@@ -45,7 +45,7 @@ export interface ReceiverOptions {
 
 /** Receives one snapshot from another host, verifies it, and tells the sender whether it was stored. */
 export class SnapshotReceiver {
-  readonly #options: ReceiverOptions;
+  readonly #options: SnapshotReceiverOptions;
   readonly #inbox: SnapshotInbox;
   #state: "header" | "chunks" | "ended" | "over" = "header";
   #receivedBytes = 0;
@@ -57,7 +57,7 @@ export class SnapshotReceiver {
   #crcOfAll = 0;
   #timer: TimerHandle | undefined;
 
-  constructor(options: ReceiverOptions) {
+  constructor(options: SnapshotReceiverOptions) {
     this.#options = options;
     this.#inbox = new SnapshotInbox(() => this.#wanted());
     this.#watch();
@@ -98,7 +98,7 @@ export class SnapshotReceiver {
     this.#owesResumeOffset = header.snapshot.sizeBytes > 0;
     this.#store(header).then(
       () => this.#settled(undefined),
-      (error: unknown) => this.#settled(toOpError(error)),
+      (error: unknown) => this.#settled(toErrorForPeer(error)),
     );
   }
 

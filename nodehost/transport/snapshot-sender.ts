@@ -20,7 +20,7 @@ import {
 import type { StreamLink } from "./snapshot-receiver.js";
 
 /** The options of a `SnapshotSender`, with the snapshot's header and the source of its bytes. */
-export interface SenderOptions {
+export interface SnapshotSenderOptions {
   readonly env: Env;
   readonly limits: TransportLimits;
   readonly header: SnapshotHeader;
@@ -30,7 +30,7 @@ export interface SenderOptions {
 
 /** Sends one snapshot to another host, and waits until that host has stored it. */
 export class SnapshotSender {
-  readonly #options: SenderOptions;
+  readonly #options: SnapshotSenderOptions;
   #link: StreamLink | undefined;
   #stored = false;
   #failure: OpError | undefined;
@@ -43,7 +43,7 @@ export class SnapshotSender {
   #sentBytes = 0;
   #crcOfAll = 0;
 
-  constructor(options: SenderOptions) {
+  constructor(options: SnapshotSenderOptions) {
     this.#options = options;
   }
 

@@ -22,11 +22,11 @@ import {
 } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { transportSuite } from "../testkit/transport/suite.js";
-import { numberedMessage, sampleHeader } from "../testkit/transport/suite-kit.js";
-import type { Cluster } from "../testkit/transport/test-cluster.js";
+import { numberedMessage, SAMPLE_SNAPSHOT_HEADER } from "../testkit/transport/suite-kit.js";
+import type { TransportTestCluster } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "./frame.js";
-import { Lane, readError, writeAccept, writeHello } from "./hello.js";
+import { Lane, readErrorFromPeer, writeAcceptFrame, writeHello } from "./hello.js";
 import type { Hello } from "./port.js";
 import { TcpTransport } from "./tcp-transport.js";
 
@@ -67,7 +67,7 @@ test("an unexpected frame during the handshake breaks the connection", async () 
     writeHello(w, { hello: other.hello, lane: Lane.Messages }, crc32);
     const refuse = frameOf(socket, FrameKind.Refuse);
     socket.write(w.finish());
-    const error = readError(new ByteReader(await refuse, FRAME_HEADER_BYTES));
+    const error = readErrorFromPeer(new ByteReader(await refuse, FRAME_HEADER_BYTES));
     assert.equal(error.code, "DL_ERR_MALFORMED");
     socket.destroy();
   });
@@ -110,7 +110,7 @@ test("connections and streams release everything", async () => {
     async function* one(): AsyncGenerator<Uint8Array> {
       yield new Uint8Array(10);
     }
-    for (let i = 0; i < 20; i++) await a.transport.sendSnapshot(b.hostId, sampleHeader, one());
+    for (let i = 0; i < 20; i++) await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, one());
     assert.equal(a.transport.stats().connections, 0);
     assert.ok(b.transport instanceof TcpTransport);
     while (b.transport.inboundCount > 0) await localReads();
@@ -142,7 +142,7 @@ async function mutePeer(hello: Hello, pause: boolean): ReturnType<typeof rawServ
       if (kind === FrameKind.Hello) {
         const w = new ByteWriter();
         writeHello(w, { hello, lane: Lane.Messages }, crc32);
-        writeAccept(w, crc32);
+        writeAcceptFrame(w, crc32);
         socket.write(w.finish());
       }
       if (kind === FrameKind.Accept && pause) socket.pause();
@@ -154,9 +154,9 @@ async function mutePeer(hello: Hello, pause: boolean): ReturnType<typeof rawServ
 }
 
 async function connectedTo(
-  c: Cluster,
+  c: TransportTestCluster,
   pause: boolean,
-): Promise<{ a: Awaited<ReturnType<Cluster["host"]>>; raw: Awaited<ReturnType<typeof rawServer>> }> {
+): Promise<{ a: Awaited<ReturnType<TransportTestCluster["host"]>>; raw: Awaited<ReturnType<typeof rawServer>> }> {
   const a = await c.host({ host: 1, limits: { sendBufferBytesMax: 4 << 20, reconnectMinMs: 50 } });
   const raw = await mutePeer({ ...a.hello, hostId: "00000000-0000-4000-8000-000000000002" }, pause);
   c.send(a, raw.address, numberedMessage(0));
@@ -268,7 +268,7 @@ test("a snapshot stream that stalls ends with an error on both sides", async () 
       yield new Uint8Array(10);
       await new Promise(() => {});
     }
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, stuck());
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, stuck());
     const rejected = assert.rejects(sent, (error) => isOpError(error) && error.code === "DL_ERR_UNREACHABLE");
     await waiting;
     clock.advance(30_000);
@@ -296,7 +296,7 @@ test("a receiver with a slow disk delays the sender without an error", async () 
     async function* one(): AsyncGenerator<Uint8Array> {
       yield new Uint8Array(10);
     }
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, one());
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, one());
     await storing;
     for (let i = 0; i < 10; i++) {
       clock.advance(10_000);

@@ -11,12 +11,12 @@ import type { HostPort } from "../../shared/input/host-port.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
-import { formatAddress, isWildcard, parseAddress } from "./address.js";
+import { formatAddress, isWildcardHost, parseAddress } from "./address.js";
 import { type DetailedStats, TransportCore } from "./core.js";
 import { checkExpectedHost, Lane, type LocalHello } from "./hello.js";
-import { Inbound, type InboundTransport } from "./inbound.js";
+import { InboundConnection, type InboundTransport } from "./inbound.js";
 import { DEFAULT_TRANSPORT_LIMITS, type TransportLimits } from "./limits.js";
-import { dial, Peer } from "./peer.js";
+import { dial, OutboundPeerConnection } from "./peer.js";
 import type { AddressBook, Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "./port.js";
 import { SnapshotSender } from "./snapshot-sender.js";
 import { TlsAcceptor } from "./tls-acceptor.js";
@@ -26,7 +26,7 @@ import type { TransportTls } from "./tls-link.js";
  * The longest time that a message with `mayWait` is held back, so that it can share a write with the next message to
  * the same peer.
  */
-export const MESSAGE_DELAY_MS = 5;
+export const MESSAGE_BATCH_DELAY_MAX_MS = 5;
 
 /** The options of the TCP transport between hosts. */
 export interface TcpTransportOptions {
@@ -54,13 +54,13 @@ export class TcpTransport implements Transport, InboundTransport {
   readonly core: TransportCore;
   readonly #listenAddress: string;
   readonly #advertiseAddress: string | undefined;
-  readonly #peers = new Map<Target, Peer>();
-  readonly #inbounds = new Set<Inbound>();
+  readonly #peers = new Map<Target, OutboundPeerConnection>();
+  readonly #inbounds = new Set<InboundConnection>();
   readonly #senders = new Set<SnapshotSender>();
   readonly #acceptor: TlsAcceptor | undefined;
-  #unflushed: Peer[] = [];
+  #unflushed: OutboundPeerConnection[] = [];
   /** The peers that have a delayed message, which was sent with `mayWait`. */
-  readonly #held: Peer[] = [];
+  readonly #held: OutboundPeerConnection[] = [];
   #server: Server | undefined;
   #snapshotsIn = 0;
   #closing: Promise<void> | undefined;
@@ -80,7 +80,7 @@ export class TcpTransport implements Transport, InboundTransport {
     if (this.core.closed) throw new OpError("DL_ERR_CLOSED", "the transport is closed");
     const wanted = parseAddress(this.#listenAddress);
     const advertised = parseAddress(this.#advertiseAddress ?? this.#listenAddress);
-    if (isWildcard(advertised.host)) {
+    if (isWildcardHost(advertised.host)) {
       throw new OpError(
         "DL_ERR_INVALID_ADDRESS",
         `peers cannot connect to the wildcard address ${advertised.host}: give an address to advertise`,
@@ -114,7 +114,7 @@ export class TcpTransport implements Transport, InboundTransport {
       socket.destroy();
       return;
     }
-    this.#inbounds.add(new Inbound(this, socket, refusal));
+    this.#inbounds.add(new InboundConnection(this, socket, refusal));
   }
 
   send(target: Target, message: WireMessage, mayWait = false): void {
@@ -124,10 +124,10 @@ export class TcpTransport implements Transport, InboundTransport {
     else this.#flushLater(peer);
   }
 
-  #hold(peer: Peer): void {
+  #hold(peer: OutboundPeerConnection): void {
     if (peer.held) return;
     peer.held = true;
-    if (this.#held.push(peer) === 1) this.core.env.timers.after(MESSAGE_DELAY_MS, () => this.#flushHeld());
+    if (this.#held.push(peer) === 1) this.core.env.timers.after(MESSAGE_BATCH_DELAY_MAX_MS, () => this.#flushHeld());
   }
 
   /**
@@ -164,15 +164,15 @@ export class TcpTransport implements Transport, InboundTransport {
     return this.#peers.get(target)?.measure();
   }
 
-  #peer(target: Target): Peer {
+  #peer(target: Target): OutboundPeerConnection {
     const known = this.#peers.get(target);
     if (known !== undefined) return known;
-    const peer = new Peer(this.core, target);
+    const peer = new OutboundPeerConnection(this.core, target);
     this.#peers.set(target, peer);
     return peer;
   }
 
-  #flushLater(peer: Peer): void {
+  #flushLater(peer: OutboundPeerConnection): void {
     if (peer.unflushed) return;
     peer.unflushed = true;
     this.#unflushed.push(peer);
@@ -255,7 +255,7 @@ export class TcpTransport implements Transport, InboundTransport {
     this.#snapshotsIn -= 1;
   }
 
-  greeted(inbound: Inbound, peer: Hello): void {
+  greeted(inbound: InboundConnection, peer: Hello): void {
     for (const known of this.#peers.values()) known.seen(peer);
     for (const other of [...this.#inbounds]) {
       const older = other.peer;
@@ -264,7 +264,7 @@ export class TcpTransport implements Transport, InboundTransport {
     }
   }
 
-  ended(inbound: Inbound): void {
+  ended(inbound: InboundConnection): void {
     this.#inbounds.delete(inbound);
   }
 }

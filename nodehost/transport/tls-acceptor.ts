@@ -6,9 +6,9 @@ import type { Socket } from "node:net";
 import { createServer, type Server, type TLSSocket } from "node:tls";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { hasExpired, isHostCertificate } from "../../shared/tls/index.js";
+import { hasCertificateExpired, isHostCertificate } from "../../shared/tls/index.js";
 import type { TransportCore } from "./core.js";
-import { ONLY_THIS_HOST_USES_TLS_MESSAGE, TLS_HANDSHAKE, type TransportTls } from "./tls-link.js";
+import { ONLY_THIS_HOST_USES_TLS_MESSAGE, TLS_HANDSHAKE_RECORD_TYPE, type TransportTls } from "./tls-link.js";
 
 /** A callback that takes over an accepted socket. If `refusal` is set, the peer only gets this error. */
 export type AcceptedSocketHandler = (socket: Socket, refusal: OpError | undefined) => void;
@@ -51,7 +51,7 @@ export class TlsAcceptor {
       deadline.cancel();
       socket.off("readable", peek);
       socket.unshift(first);
-      if (first[0] === TLS_HANDSHAKE) this.#server.emit("connection", socket);
+      if (first[0] === TLS_HANDSHAKE_RECORD_TYPE) this.#server.emit("connection", socket);
       else this.#enter(socket, new OpError("DL_ERR_TLS", ONLY_THIS_HOST_USES_TLS_MESSAGE));
     };
     socket.on("readable", peek);
@@ -83,7 +83,7 @@ function refusalOf(socket: TLSSocket, env: Env): OpError | undefined {
     return new OpError("DL_ERR_TLS", `the certificate of ${claimed} is refused: ${String(socket.authorizationError)}`);
   }
   // A resumed TLS session reuses the verdict of its first handshake, so check the expiry again.
-  if (hasExpired(certificate, env)) {
+  if (hasCertificateExpired(certificate, env)) {
     return new OpError("DL_ERR_TLS", `the certificate of ${name} expired on ${certificate.valid_to}`);
   }
   if (isHostCertificate(certificate)) return undefined;

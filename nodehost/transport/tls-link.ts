@@ -16,22 +16,22 @@ export interface TransportTls {
 }
 
 /**
- * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS expects a frame length at
- * this position, and so misreads these two bytes and the following minor version as a length. That length is above
- * HANDSHAKE_BYTES_MAX, so the host refuses the connection immediately.
+ * TLS_HANDSHAKE_RECORD_TYPE and TLS_MAJOR are the first two bytes of a TLS connection. A host without TLS expects a
+ * frame length at this position, and so misreads these two bytes and the following minor version as a length. That
+ * length is above HANDSHAKE_BYTES_MAX, so the host refuses the connection immediately.
  */
-export const TLS_HANDSHAKE = 0x16;
+export const TLS_HANDSHAKE_RECORD_TYPE = 0x16;
 const TLS_MAJOR = 0x03;
 /** Fatal TLS alert "protocol version", the answer of a host without TLS. */
-export const TLS_ALERT = new Uint8Array([0x15, TLS_MAJOR, 0x03, 0, 2, 2, 70]);
+export const TLS_PROTOCOL_VERSION_ALERT = new Uint8Array([0x15, TLS_MAJOR, 0x03, 0, 2, 2, 70]);
 /** Idle time after which the kernel probes a connection. */
 const KEEP_ALIVE_MS = 10_000;
 
 const BOTH = "give both sides mutualTls (tlsCa, tlsCert, tlsKey of a process), or none";
 
 /** True if the bytes are the start of a TLS handshake. A host without TLS recognizes a peer with TLS this way. */
-export function isTlsGreeting(bytes: Uint8Array): boolean {
-  return bytes[0] === TLS_HANDSHAKE && bytes[1] === TLS_MAJOR;
+export function isTlsHandshakeStart(bytes: Uint8Array): boolean {
+  return bytes[0] === TLS_HANDSHAKE_RECORD_TYPE && bytes[1] === TLS_MAJOR;
 }
 
 export const ONLY_PEER_USES_TLS_MESSAGE = `the peer speaks TLS and this host does not: ${BOTH}`;
@@ -41,7 +41,7 @@ export const ONLY_THIS_HOST_USES_TLS_MESSAGE = `this host speaks TLS and the pee
  * Opens a connection. With TLS, the socket is ready for use after its `secureConnect` event, when the peer's
  * certificate has been verified.
  */
-export function connectTo(address: HostPort, tls: TransportTls | undefined): Socket {
+export function openPeerSocket(address: HostPort, tls: TransportTls | undefined): Socket {
   const socketOptions = { ...address, noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEP_ALIVE_MS };
   if (tls === undefined) return connect(socketOptions);
   const socket = tlsConnect({

@@ -11,8 +11,8 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { closeOf, manualTime, TcpHarness } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
 import { transportSuite } from "../testkit/transport/suite.js";
-import { numberedMessage, sampleHeader } from "../testkit/transport/suite-kit.js";
-import { Cluster, type TestHost } from "../testkit/transport/test-cluster.js";
+import { numberedMessage, SAMPLE_SNAPSHOT_HEADER } from "../testkit/transport/suite-kit.js";
+import { TransportTestCluster, type TransportTestHost } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
 import type { TransportTls } from "./tls-link.js";
 
@@ -36,11 +36,11 @@ function unchecked({ caFile, certFile, keyFile }: CertificateFiles, checkHostNam
 /** Runs a test with two hosts, each with its own TLS settings or none. */
 async function pair(
   [first, second]: readonly [TransportTls | undefined, TransportTls | undefined],
-  body: (c: Cluster, a: TestHost, b: TestHost) => Promise<void>,
+  body: (c: TransportTestCluster, a: TransportTestHost, b: TransportTestHost) => Promise<void>,
   clock: Env = env,
 ): Promise<void> {
   const harness = new TcpHarness(clock, first);
-  const c = new Cluster(harness);
+  const c = new TransportTestCluster(harness);
   try {
     const a = await c.host({ host: 1 });
     harness.tls = second;
@@ -64,7 +64,9 @@ async function refusal(first: TransportTls | undefined, second: TransportTls | u
       ["DL_ERR_TLS"],
     );
     async function* nothing(): AsyncGenerator<Uint8Array> {}
-    await assert.rejects(a.transport.sendSnapshot(b.address, sampleHeader, nothing()), { code: "DL_ERR_TLS" });
+    await assert.rejects(a.transport.sendSnapshot(b.address, SAMPLE_SNAPSHOT_HEADER, nothing()), {
+      code: "DL_ERR_TLS",
+    });
     assert.deepEqual([b.recorder.received.length, b.recorder.hellos.length], [0, 0]);
     why = a.recorder.reasons[0] ?? "";
   });
@@ -151,7 +153,7 @@ test("an expired certificate ends the connections of its host, in both direction
     certificates: openCertificates(ca.issue("short", { days: 1 }), "host", env),
     checkHostName: true,
   };
-  const exchange = async (c: Cluster, a: TestHost, b: TestHost): Promise<void> => {
+  const exchange = async (c: TransportTestCluster, a: TransportTestHost, b: TransportTestHost): Promise<void> => {
     c.send(a, b.address, numberedMessage(1));
     c.send(b, a.address, numberedMessage(2));
     await Promise.all([a, b].map(({ recorder }) => recorder.until(() => recorder.received.length === 1)));
@@ -175,7 +177,7 @@ test("an expired certificate ends the connections of its host, in both direction
 
 test("a silent or invalid client of a host with TLS is disconnected, and others are served", async () => {
   const clock = manualTime();
-  const quiet = async (c: Cluster, a: TestHost, b: TestHost): Promise<void> => {
+  const quiet = async (c: TransportTestCluster, a: TransportTestHost, b: TransportTestHost): Promise<void> => {
     for (const garbage of [undefined, "GET / HTTP/1.1\r\n\r\n", `\x16\x03\x01\x00\x05${"x".repeat(99)}`]) {
       const socket = connect(parseAddress(b.address));
       socket.on("error", () => {});

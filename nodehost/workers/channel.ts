@@ -5,7 +5,7 @@
  * first `await`. Every call finishes, either with an answer, with an error, or because `end` is called. After `end`,
  * new calls fail.
  */
-import { type Answer, packThrown, type SerializedError, unpackThrown } from "./protocol.js";
+import { type Answer, deserializeError, type SerializedError, serializeError } from "./protocol.js";
 
 /** A message between the two ends of a channel: a call, its cancellation, its answer, or its error. */
 export type Message<Request> =
@@ -27,7 +27,7 @@ interface OpenCall<Request> {
 }
 
 /** The functions with which a `Channel` posts messages to the other thread, and serves that thread's requests. */
-export interface ChannelParts<Out, In> {
+export interface ThreadChannelOptions<Out, In> {
   /** The port's postMessage. */
   readonly post: (message: Message<Out>, transfer: readonly ArrayBuffer[]) => void;
   readonly serve: (request: In, signal: AbortSignal) => Promise<Answer>;
@@ -38,14 +38,14 @@ export interface ChannelParts<Out, In> {
  * type `In`.
  */
 export class Channel<Out extends Transfer, In> {
-  readonly #parts: ChannelParts<Out, In>;
+  readonly #parts: ThreadChannelOptions<Out, In>;
   readonly #open = new Map<number, OpenCall<Out>>();
   readonly #serving = new Map<number, AbortController>();
   readonly #never = new AbortController().signal;
   #calls = 0;
   #whyEnded: ((request: Out) => unknown) | undefined;
 
-  constructor(parts: ChannelParts<Out, In>) {
+  constructor(parts: ThreadChannelOptions<Out, In>) {
     this.#parts = parts;
   }
 
@@ -53,8 +53,8 @@ export class Channel<Out extends Transfer, In> {
     if (this.#whyEnded !== undefined) throw this.#whyEnded(request);
     this.#calls += 1;
     const call = this.#calls;
-    const cancel = (): void => this.#post({ canceled: call, reason: packThrown(signal?.reason) });
-    const state = signal === undefined ? "none" : signal.aborted ? packThrown(signal.reason) : "live";
+    const cancel = (): void => this.#post({ canceled: call, reason: serializeError(signal?.reason) });
+    const state = signal === undefined ? "none" : signal.aborted ? serializeError(signal.reason) : "live";
     try {
       return await new Promise((resolve, reject) => {
         this.#open.set(call, { request, resolve, reject });
@@ -76,8 +76,8 @@ export class Channel<Out extends Transfer, In> {
   receive(message: Message<In>): void {
     if ("call" in message) void this.#serve(message.call, message.request, message.signal);
     else if ("answered" in message) this.#open.get(message.answered)?.resolve(message.answer);
-    else if ("failed" in message) this.#open.get(message.failed)?.reject(unpackThrown(message.error));
-    else this.#serving.get(message.canceled)?.abort(unpackThrown(message.reason));
+    else if ("failed" in message) this.#open.get(message.failed)?.reject(deserializeError(message.error));
+    else this.#serving.get(message.canceled)?.abort(deserializeError(message.reason));
   }
 
   /** The other end is gone: all open and later calls fail with the error that `why` returns. */
@@ -89,12 +89,12 @@ export class Channel<Out extends Transfer, In> {
   async #serve(call: number, request: In, signal: "none" | "live" | SerializedError): Promise<void> {
     const controller = signal === "none" ? undefined : new AbortController();
     if (controller !== undefined) this.#serving.set(call, controller);
-    if (typeof signal === "object") controller?.abort(unpackThrown(signal));
+    if (typeof signal === "object") controller?.abort(deserializeError(signal));
     try {
       const answer = await this.#parts.serve(request, controller?.signal ?? this.#never);
       this.#post({ answered: call, answer }, answer);
     } catch (error) {
-      this.#post({ failed: call, error: packThrown(error) });
+      this.#post({ failed: call, error: serializeError(error) });
     } finally {
       this.#serving.delete(call);
     }

@@ -4,7 +4,7 @@
  * snapshot sink, files or source.
  */
 import type { SnapshotFiles, SnapshotSink, SnapshotSource } from "../rsm/index.js";
-import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
+import { type Answer, copyToOwnBuffer, type SnapshotStreamRequest } from "./protocol.js";
 
 /** The host's end of one snapshot stream to or from a state machine in a worker thread. */
 export class HostSnapshotEndpoint {
@@ -31,7 +31,7 @@ export class HostSnapshotEndpoint {
     return this.#failure === undefined ? error : this.#failure.error;
   }
 
-  async serve(request: StreamRequest): Promise<Answer> {
+  async serve(request: SnapshotStreamRequest): Promise<Answer> {
     try {
       return await this.#serve(request);
     } catch (error) {
@@ -40,7 +40,7 @@ export class HostSnapshotEndpoint {
     }
   }
 
-  async #serve(request: StreamRequest): Promise<Answer> {
+  async #serve(request: SnapshotStreamRequest): Promise<Answer> {
     if (request.to === "write") await this.#sink?.write(request.bytes);
     else if (request.to === "addFile") await this.#files?.addFile(request.fileId, request.path, request.metadata);
     else {

@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText } from "../apps/index.js";
 import { type HostListeners, type NodeHost, noOpSession, workerMachine } from "../index.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url);
@@ -97,15 +97,15 @@ test("an on-disk machine in a thread has its state after a restart of the host",
   const config = { shardId: 2, replicaId: 1 };
   await host.startOnDiskReplica(membersOf(host), false, create, config);
   await host.waitReady(2, LONG_TIMEOUT);
-  const put = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("1") });
+  const put = encodeKvCommand({ op: "put", key: encodeKvText("a"), value: encodeKvText("1") });
   await host.syncPropose(noOpSession(2), put, LONG_TIMEOUT);
   await host.close();
   const again = await hosts.openHost(0);
   await again.startOnDiskReplica(new Map(), false, create, config);
   await again.waitReady(2, LONG_TIMEOUT);
-  const answer = await again.syncRead(2, encodeKvQuery({ op: "get", key: kvBytes("a") }), LONG_TIMEOUT);
+  const answer = await again.syncRead(2, encodeKvQuery({ op: "get", key: encodeKvText("a") }), LONG_TIMEOUT);
   assert.ok(answer instanceof Uint8Array);
-  assert.deepEqual(decodeKvAnswer(answer).bytes, new Uint8Array(kvBytes("1")));
+  assert.deepEqual(decodeKvAnswer(answer).bytes, new Uint8Array(encodeKvText("1")));
 });
 
 test("a replica whose module has no factory does not start and leaves no data", async (t) => {

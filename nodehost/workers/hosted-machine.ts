@@ -8,17 +8,17 @@
 import { defined } from "../../shared/assert.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { copyResult, type Result, resultsProblem, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
+import { batchResultsProblem, copyResult, type Result, type SmEntry, type StateMachineWithKind } from "../rsm/index.js";
 import { type Answer, copyIfView, InvalidResultError, type StateMachineRequest } from "./protocol.js";
 import { packResults, unpackEntries } from "./records.js";
-import { type StreamRequestSender, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
+import { type SnapshotStreamRequestSender, WorkerSnapshotSink, workerSnapshotSource } from "./thread-streams.js";
 
 const BATCH_ENTRIES_MAX = 256;
 
 /** What a `WorkerStateMachineRunner` needs: its state machine, a way to send requests to the host, and a clock. */
 export interface WorkerStateMachineRunnerParts {
   readonly machine: StateMachineWithKind;
-  readonly ask: StreamRequestSender;
+  readonly ask: SnapshotStreamRequestSender;
   readonly now: () => TimeMs;
   /**
    * Called before each part of a batch is passed to the state machine. `applied` is how many entries of the batch have
@@ -147,7 +147,7 @@ export class WorkerStateMachineRunner {
 }
 
 function checked(results: readonly Result[], count: number): readonly Result[] {
-  const problem = resultsProblem(results, count);
+  const problem = batchResultsProblem(results, count);
   if (problem !== undefined) throw new InvalidResultError(problem);
   return results;
 }

@@ -5,10 +5,10 @@
 import { parentPort, workerData } from "node:worker_threads";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
-import { failureText, missingMethods, type StateMachineWithKind } from "../rsm/index.js";
+import { errorTextWithoutStack, missingMethods, type StateMachineWithKind } from "../rsm/index.js";
 import { Channel } from "./channel.js";
 import { WorkerStateMachineRunner } from "./hosted-machine.js";
-import type { Answer, StateMachineRequest, StreamRequest, ThreadSetup } from "./protocol.js";
+import type { Answer, SnapshotStreamRequest, StateMachineRequest, ThreadSetup } from "./protocol.js";
 
 type CreateRequest = Extract<StateMachineRequest, { readonly to: "create" }>;
 
@@ -20,7 +20,7 @@ async function loadFactory(): Promise<(...args: readonly unknown[]) => unknown> 
   try {
     factory = Reflect.get(await import(setup.module), setup.exportName);
   } catch (error) {
-    throw invalidApp(`cannot be loaded: ${failureText(error)}`);
+    throw invalidApp(`cannot be loaded: ${errorTextWithoutStack(error)}`);
   }
   if (isFunction(factory)) return factory;
   const found = factory === undefined ? "missing" : `a ${typeof factory}`;
@@ -73,7 +73,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
     setup.running[0] = 0;
     return answer;
   };
-  const channel = new Channel<StreamRequest, StateMachineRequest>({
+  const channel = new Channel<SnapshotStreamRequest, StateMachineRequest>({
     post: (message, transfer) => port.postMessage(message, transfer),
     serve,
   });

@@ -6,7 +6,14 @@
  * sender cannot use it afterwards.
  */
 
-import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
+import {
+  type ErrorCode,
+  errorDetailOf,
+  isOpError,
+  OpError,
+  type Outcome,
+  systemErrorCode,
+} from "../../shared/errors.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import { stackOf } from "../../shared/text/thrown.js";
 import type { MachinePlace, SnapshotFileInfo, StateMachineWithKind } from "../rsm/index.js";
@@ -45,7 +52,7 @@ export type StateMachineRequest = { readonly machine: number; readonly bytes?: U
 /**
  * A request that a state machine sends to the host's end of a snapshot stream, while it saves or recovers its state.
  */
-export type StreamRequest = { readonly stream: number; readonly bytes?: Uint8Array } & (
+export type SnapshotStreamRequest = { readonly stream: number; readonly bytes?: Uint8Array } & (
   | { readonly to: "write"; readonly bytes: Uint8Array }
   | { readonly to: "next" }
   | { readonly to: "addFile"; readonly fileId: number; readonly path: string; readonly metadata: Uint8Array }
@@ -69,19 +76,19 @@ export type SerializedError =
  */
 export class InvalidResultError extends Error {}
 
-/** Converts a thrown value to a form that can be posted to another thread. `unpackThrown` restores it. */
-export function packThrown(error: unknown): SerializedError {
+/** Converts a thrown value to a form that can be posted to another thread. `deserializeError` restores it. */
+export function serializeError(error: unknown): SerializedError {
   if (isOpError(error)) {
     const { code, outcome } = error;
-    return { code, outcome, detail: detailOf(error), stack: stackOf(error) };
+    return { code, outcome, detail: errorDetailOf(error), stack: stackOf(error) };
   }
   if (error instanceof InvalidResultError) return { text: error.message };
   if (!isError(error)) return { text: String(error) };
-  return { name: error.name, message: error.message, system: systemCode(error), stack: stackOf(error) };
+  return { name: error.name, message: error.message, system: systemErrorCode(error), stack: stackOf(error) };
 }
 
 /** Restores everything that a host checks or logs: code, name, message, stack, and system codes such as EIO. */
-export function unpackThrown(thrown: SerializedError): unknown {
+export function deserializeError(thrown: SerializedError): unknown {
   if ("text" in thrown) return thrown.text;
   if ("outcome" in thrown) {
     const { code, detail, outcome, stack } = thrown;

@@ -5,23 +5,23 @@
 import { type BytesInput, inputBytes } from "../../shared/input/input-bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { SnapshotFiles, SnapshotSink } from "../rsm/index.js";
-import { type Answer, copyToOwnBuffer, type StreamRequest } from "./protocol.js";
+import { type Answer, copyToOwnBuffer, type SnapshotStreamRequest } from "./protocol.js";
 
 const CHUNK_BYTES = LIMITS.workerChunkBytesMax;
 const NO_METADATA = new Uint8Array(0);
 
 /** A function with which a worker thread sends a request to the host's end of a snapshot stream. */
-export type StreamRequestSender = (request: StreamRequest) => Promise<Answer>;
+export type SnapshotStreamRequestSender = (request: SnapshotStreamRequest) => Promise<Answer>;
 
 /** Collects small writes into chunks. Call `finish` after the state machine has written everything. */
 export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
-  readonly #ask: StreamRequestSender;
+  readonly #ask: SnapshotStreamRequestSender;
   readonly #stream: number;
   #chunk = new Uint8Array(0);
   #used = 0;
   #failure: { readonly error: unknown } | undefined;
 
-  constructor(ask: StreamRequestSender, stream: number) {
+  constructor(ask: SnapshotStreamRequestSender, stream: number) {
     this.#ask = ask;
     this.#stream = stream;
   }
@@ -62,7 +62,10 @@ export class WorkerSnapshotSink implements SnapshotSink, SnapshotFiles {
 }
 
 /** The snapshot source in a worker thread. It requests one chunk at a time from the host's end of the stream. */
-export async function* workerSnapshotSource(ask: StreamRequestSender, stream: number): AsyncGenerator<Uint8Array> {
+export async function* workerSnapshotSource(
+  ask: SnapshotStreamRequestSender,
+  stream: number,
+): AsyncGenerator<Uint8Array> {
   for (;;) {
     const { bytes } = await ask({ to: "next", stream });
     if (bytes === undefined) return;

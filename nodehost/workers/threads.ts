@@ -16,7 +16,7 @@ import { OpError } from "../../shared/errors.js";
 import { MachineLost } from "../rsm/index.js";
 import { Channel } from "./channel.js";
 import type { HostSnapshotEndpoint } from "./host-stream.js";
-import type { Answer, StateMachineRequest, StreamRequest } from "./protocol.js";
+import type { Answer, SnapshotStreamRequest, StateMachineRequest } from "./protocol.js";
 
 /** The options of a `StateMachineThreadPool`. */
 export interface ThreadPoolOptions {
@@ -55,7 +55,7 @@ export class StateMachineThreadPool {
 /** The host's handle of one worker thread, which runs one or more state machines. */
 export class StateMachineThread {
   readonly #worker: Worker;
-  readonly #channel: Channel<StateMachineRequest, StreamRequest>;
+  readonly #channel: Channel<StateMachineRequest, SnapshotStreamRequest>;
   /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** Maps the number of each state machine in this thread to the callback that runs if that state machine is lost. */
@@ -144,7 +144,7 @@ export class StateMachineThread {
     }
   }
 
-  async #serve(request: StreamRequest): Promise<Answer> {
+  async #serve(request: SnapshotStreamRequest): Promise<Answer> {
     const stream = this.#streams.get(request.stream);
     if (stream === undefined) throw new OpError("DL_ERR_CANCELED", "this snapshot is saved or recovered already");
     return stream.serve(request);

@@ -8,7 +8,7 @@ import { block, drain, hasCode, key, NEVER, type Rig, rig, SHARD, settle } from 
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
 import { ListMachine } from "../../test/kit/workers/worker-machines.js";
-import { encodeKvCommand, kvBytes } from "../apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../apps/index.js";
 import { type App, MachineFailure, STATE_HASH_COMMAND, type StateMachineWithKind } from "../rsm/index.js";
 import { kitDirectories } from "../testkit/kit-directories.js";
 import { checkStateMachine } from "../testkit/machine-kit.js";
@@ -58,7 +58,7 @@ test("results and failures equal those of the same machine in the host's thread,
 
 test("machines of all kinds pass the conformance check through their threads", async () => {
   const put = (name: string, value: string) =>
-    encodeKvCommand({ op: "put", key: kvBytes(name), value: kvBytes(value) });
+    encodeKvCommand({ op: "put", key: encodeKvText(name), value: encodeKvText(value) });
   const pairs = ["a", "b", "a", "c", "b", "d", "a"].map((name, i) => put(name, `${i}`));
   const words = ["a", "data", "b"].map((text) => new TextEncoder().encode(text));
   const kv = workerMachine(MODULE, { kind: "concurrent", exportName: "createKv", threads: 1 });

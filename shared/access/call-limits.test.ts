@@ -17,8 +17,8 @@ import {
 } from "@grpc/grpc-js";
 import type { Timers } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
-import { CallMemory } from "../wire/call-memory.js";
-import { callUnary, GRPC_OPTIONS, NODE_HOST_SERVICE, serve } from "../wire/grpc.js";
+import { CallMemoryBudget } from "../wire/call-memory.js";
+import { callUnary, createGrpcHandlers, GRPC_OPTIONS, NODE_HOST_SERVICE } from "../wire/grpc.js";
 import { GrpcServerLimiter } from "./call-limits.js";
 import { Access, GrpcClient } from "./index.js";
 
@@ -39,12 +39,12 @@ async function start(t: TestContext, idleMax?: number) {
     return { cancel() {} };
   };
   const env = { timers: { ...timers, every }, logger: { ...logger, warn: (fields: object) => warnings.push(fields) } };
-  const limits = new GrpcServerLimiter(env, new CallMemory(timers.soon, 2 * MIB), idleMax);
+  const limits = new GrpcServerLimiter(env, new CallMemoryBudget(timers.soon, 2 * MIB), idleMax);
   // Takes the place of a Guard's interceptor.
   const interceptors: ServerInterceptor[] = [(_method, call) => new ServerInterceptingCall(call)];
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
   const proposed: number[] = [];
-  const handlers: Parameters<typeof serve<typeof SERVICE>>[1] = {
+  const handlers: Parameters<typeof createGrpcHandlers<typeof SERVICE>>[1] = {
     propose: async ({ command }) => {
       proposed.push(command.length);
       return {};
@@ -56,7 +56,7 @@ async function start(t: TestContext, idleMax?: number) {
   };
   server.addService(
     SERVICE,
-    serve(SERVICE, handlers, (_method, error) => assert.fail(String(error)), limits),
+    createGrpcHandlers(SERVICE, handlers, (_method, error) => assert.fail(String(error)), limits),
   );
   const port = await new Promise<number>((done, fail) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>

@@ -1,6 +1,6 @@
 /**
- * Applies the memory limits of CallMemory to the calls of a gRPC server, and disconnects clients that do not read their
- * answers or have vanished.
+ * Applies the memory limits of CallMemoryBudget to the calls of a gRPC server, and disconnects clients that do not read
+ * their answers or have vanished.
  *
  * grpc-js only limits single messages, and decompresses requests before an interceptor gets them. So this file uses
  * some members of grpc-js's innermost call object. These members have no public type. `package.json` pins the version
@@ -13,8 +13,8 @@ import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { CallMemory, type CallMemoryAccount } from "../wire/call-memory.js";
-import { statusOf } from "../wire/grpc-status.js";
+import { type CallMemoryAccount, CallMemoryBudget } from "../wire/call-memory.js";
+import { errorToGrpcStatus } from "../wire/grpc-status.js";
 import { pingWhileClosing } from "./closing-session.js";
 
 /** A client with large unread answers is disconnected if it reads less than `TAKEN_BYTES_MIN` in this time. */
@@ -48,7 +48,7 @@ interface Seen {
 /** Limits the memory that the calls of one gRPC server use, and closes its connections that are stuck or dead. */
 export class GrpcServerLimiter {
   readonly #env: Pick<Env, "timers" | "logger">;
-  readonly #memory: CallMemory;
+  readonly #memory: CallMemoryBudget;
   readonly #calls = new WeakMap<Metadata, CallMemoryAccount>();
   readonly #connections = new Map<Http2Session, Seen>();
   /** Number of open calls by connection. */
@@ -61,7 +61,7 @@ export class GrpcServerLimiter {
 
   constructor(
     env: Pick<Env, "timers" | "logger">,
-    memory = new CallMemory((call) => env.timers.soon(call)),
+    memory = new CallMemoryBudget((call) => env.timers.soon(call)),
     idleMax = IDLE_MAX,
   ) {
     this.#env = env;
@@ -146,7 +146,7 @@ export class GrpcServerLimiter {
         try {
           bytes.takeRequest(length);
         } catch (error) {
-          call.sendStatus(statusOf(error));
+          call.sendStatus(errorToGrpcStatus(error));
           bytes.end();
         }
       });
@@ -211,6 +211,6 @@ async function unpack(packed: Buffer, encoding: "gzip" | "deflate", bytes: CallM
   } catch (error) {
     bytes.end();
     const reason = error instanceof OpError ? error : new MalformedError(`compressed request: ${errorText(error)}`);
-    return Promise.reject(statusOf(reason));
+    return Promise.reject(errorToGrpcStatus(reason));
   }
 }

@@ -5,11 +5,11 @@ import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
 import { type ClientEnv, createPlainEnv, REAL_CLIENT_ENV } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
-import { isSocketAddress, parseHostPort } from "../input/host-port.js";
+import { isUnixSocketAddress, parseHostPort } from "../input/host-port.js";
 import type { OptionNames } from "../input/option-names.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
-import { OptionCheck } from "./option-check.js";
+import { IgnoredOptionWarner } from "./option-check.js";
 import type { ApiNetwork, CallsDuplex } from "./port.js";
 
 /** TLS for connections to the servers of a deployment. */
@@ -79,7 +79,7 @@ export class Access {
   /** Throws DL_ERR_INVALID_CONFIG if the token or the certificate files cannot be used. */
   constructor(access: ClientAccess, ownHost?: OwnHost, network?: ApiNetwork) {
     const { tls, token } = access;
-    const check = new OptionCheck("The client");
+    const check = new IgnoredOptionWarner("The client");
     check.names(access, ACCESS_OPTIONS);
     check.names(tls, TLS_OPTIONS, "tls.");
     if (token !== undefined && tls === undefined) {
@@ -109,7 +109,7 @@ export class Access {
   channel(address: string): Channel {
     const certificates = this.#certificates;
     // A Unix socket needs no TLS, because the permissions of its directory protect it.
-    if (certificates === undefined || isSocketAddress(address)) {
+    if (certificates === undefined || isUnixSocketAddress(address)) {
       return { credentials: credentials.createInsecure(), options: {} };
     }
     const host = parseHostPort(address)?.host ?? address;

@@ -8,7 +8,7 @@
 import type { X509Certificate } from "node:crypto";
 import type { PeerCertificate, TLSSocket } from "node:tls";
 import type { Env } from "../env/env.js";
-import { hasExpired, intermediatesOf, isTrusted, type TlsMaterial } from "../tls/index.js";
+import { hasCertificateExpired, intermediatesOf, isCertificateTrusted, type TlsMaterial } from "../tls/index.js";
 
 /**
  * A connection is closed this long before its certificate expires, so that the client reconnects and presents its
@@ -19,7 +19,7 @@ const RENEW_AHEAD_MS = 20_000;
 const INTERMEDIATES_MAX = 256;
 
 /** What a server knows about the credentials of one open TLS connection. */
-export interface Connection {
+export interface ConnectionAuthState {
   /** The client's certificate. Undefined if the client has not presented one. */
   readonly certificate: PeerCertificate | undefined;
   /** True if the handshake has accepted the certificate, and the certificate's CA has not been removed since. */
@@ -29,15 +29,20 @@ export interface Connection {
 }
 
 /** Returns the connection's certificate if it is trusted and has not expired, and otherwise undefined. */
-export function validCertificate(connection: Connection, env: Pick<Env, "wallClockMs">): PeerCertificate | undefined {
+export function validCertificate(
+  connection: ConnectionAuthState,
+  env: Pick<Env, "wallClockMs">,
+): PeerCertificate | undefined {
   const { certificate } = connection;
-  return certificate !== undefined && connection.isTrusted && !hasExpired(certificate, env) ? certificate : undefined;
+  return certificate !== undefined && connection.isTrusted && !hasCertificateExpired(certificate, env)
+    ? certificate
+    : undefined;
 }
 
 /** Tracks the open connections of one server. `Key` is the object that identifies a connection, such as its socket. */
-export class Connections<Key extends { once(event: "close", listener: () => void): unknown }> {
+export class TlsConnectionTracker<Key extends { once(event: "close", listener: () => void): unknown }> {
   readonly #env: Pick<Env, "wallClockMs">;
-  readonly #open = new Map<Key, Connection & { readonly intermediates: readonly X509Certificate[] }>();
+  readonly #open = new Map<Key, ConnectionAuthState & { readonly intermediates: readonly X509Certificate[] }>();
   /**
    * Intermediate CAs by fingerprint, least recently presented first. They are kept because a resumed TLS session has
    * only the client's own certificate, and `distrust` needs the whole chain.
@@ -62,7 +67,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   }
 
   /** Returns the state of a connection, or undefined if it has closed. */
-  of(key: Key): Connection | undefined {
+  of(key: Key): ConnectionAuthState | undefined {
     return this.#open.get(key);
   }
 
@@ -76,7 +81,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
     for (const [key, connection] of this.#open) {
       const { certificate, intermediates } = connection;
       if (certificate === undefined || !connection.isTrusted) continue;
-      connection.isTrusted = isTrusted(certificate, [...intermediates, ...known], material);
+      connection.isTrusted = isCertificateTrusted(certificate, [...intermediates, ...known], material);
       if (!connection.isTrusted && !connection.usesToken) lost.push(key);
     }
     return lost;
@@ -89,7 +94,7 @@ export class Connections<Key extends { once(event: "close", listener: () => void
   needsHandshake(key: Key): boolean {
     const connection = this.#open.get(key);
     if (connection?.certificate === undefined || connection.usesToken) return false;
-    return !connection.isTrusted || hasExpired(connection.certificate, this.#env, -RENEW_AHEAD_MS);
+    return !connection.isTrusted || hasCertificateExpired(connection.certificate, this.#env, -RENEW_AHEAD_MS);
   }
 
   keys(): Key[] {

@@ -1,8 +1,8 @@
 /** Implements HostChannel (see port.ts) with gRPC. */
 import { parseHostPort } from "../input/host-port.js";
 import { inEmptyContext } from "../patches/empty-context.js";
-import { CALLS } from "../wire/calls.js";
-import { callStream, callUnary, connectionProblem } from "../wire/grpc.js";
+import { CALLS_STREAM_METHOD } from "../wire/calls.js";
+import { callStream, callUnary, connectOrGetError } from "../wire/grpc.js";
 import { acceptsConnection } from "./accepts-connection.js";
 import type { Access } from "./client.js";
 import { GrpcClient } from "./grpc-client.js";
@@ -19,14 +19,19 @@ export function openChannel(address: string, access: Access): HostChannel {
       return client.isConnected;
     },
     preconnect: () => void client.getChannel().getConnectivityState(true),
-    connect: (timeoutMs) => connectionProblem(client, timeoutMs),
+    connect: (timeoutMs) => connectOrGetError(client, timeoutMs),
     call: (method, request, options) => callUnary(client, method, request, options),
     stream: (method, request, options) => callStream(client, method, request, options),
     openCalls: (metadata) =>
       ownHost?.openCalls(metadata) ??
       // The stream outlives the call that opens it, so it must not join that call's trace.
       inEmptyContext(() =>
-        client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize, metadata),
+        client.makeBidiStreamRequest(
+          CALLS_STREAM_METHOD.path,
+          CALLS_STREAM_METHOD.requestSerialize,
+          CALLS_STREAM_METHOD.responseDeserialize,
+          metadata,
+        ),
       ),
     watchTraffic: () => client.watchLine(),
     async probe(timeoutMs) {

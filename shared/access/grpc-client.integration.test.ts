@@ -8,7 +8,7 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { reservedAddress } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { MasterClient } from "../client/index.js";
-import { askHost } from "../client/port.js";
+import { fetchHostIdentity } from "../client/port.js";
 import { connect } from "../wire/channel.js";
 import { Access } from "./client.js";
 import { GrpcClient } from "./grpc-client.js";
@@ -56,7 +56,7 @@ test("a request to a silent host leaves no socket in a TLS handshake", { timeout
   const { address, greeted } = await frozenServer(t);
   const abort = new AbortController();
   const asked = assert.rejects(
-    askHost(new Access({ tls: certificateOf(t) }), { apiAddress: address, signal: abort.signal }),
+    fetchHostIdentity(new Access({ tls: certificateOf(t) }), { apiAddress: address, signal: abort.signal }),
   );
   const { closed } = await greeted;
   abort.abort();

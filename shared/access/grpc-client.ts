@@ -25,7 +25,7 @@ import {
 import { OpError } from "../errors.js";
 import type { Certificates, TlsMaterial } from "../tls/index.js";
 import { CHANNEL_OPTIONS } from "../wire/channel.js";
-import { statusOf } from "../wire/grpc-status.js";
+import { errorToGrpcStatus } from "../wire/grpc-status.js";
 import type { Access } from "./client.js";
 import { type PingableSession, pingWhileClosing } from "./closing-session.js";
 
@@ -233,7 +233,7 @@ function reopenAfterRenewal(identity: Certificates): Interceptor {
           onReceiveStatus: (ended, pass) => {
             if (ended.code !== status.PERMISSION_DENIED || !isRenewed(identity, presented)) return pass(ended);
             const detail = "the call began with this client's previous certificate, which is refused now";
-            pass(statusOf(new OpError("DL_ERR_UNREACHABLE", detail)));
+            pass(errorToGrpcStatus(new OpError("DL_ERR_UNREACHABLE", detail)));
           },
         }),
     });

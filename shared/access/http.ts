@@ -12,7 +12,7 @@ export interface HttpServer {
 }
 
 /** Binds the server to `wanted`, a `host:port`. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
-export async function listen(server: Server, wanted: string): Promise<HttpServer> {
+export async function bindHttpServer(server: Server, wanted: string): Promise<HttpServer> {
   if (parseHostPort(wanted) === undefined) throw new OpError("DL_ERR_INVALID_ADDRESS", `${wanted} (HTTP)`);
   const colon = wanted.lastIndexOf(":");
   const host = wanted.slice(0, colon);

@@ -3,12 +3,12 @@ export { GrpcServerLimiter } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls, clientEnvOf, type OwnHost } from "./client.js";
 export { openChannel } from "./grpc-channel.js";
 export { GrpcClient } from "./grpc-client.js";
-export { type HttpServer, isAllowedHostName, listen } from "./http.js";
+export { bindHttpServer, type HttpServer, isAllowedHostName } from "./http.js";
 export type { ApiNetwork, CallsDuplex, HostChannel } from "./port.js";
-export { portWarning } from "./port-warning.js";
+export { apiAccessWarning } from "./port-warning.js";
 export {
   type AuthorizedRequest,
-  CALLER_KEY,
+  CALLER_METADATA_KEY,
   copyCaller,
   demandRole,
   Guard,

@@ -5,14 +5,17 @@
  */
 import { ignoredOptionWarning, type OptionNames, unknownFields } from "../input/option-names.js";
 
-/** The names of the options that every call accepts, for `OptionCheck.names`. */
-export const CALL_OPTIONS: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = { timeoutMs: true, signal: true };
+/** The names of the options that every call accepts, for `IgnoredOptionWarner.names`. */
+export const CALL_OPTION_NAMES: OptionNames<{ timeoutMs: number; signal: AbortSignal }> = {
+  timeoutMs: true,
+  signal: true,
+};
 
 /** Maximum number of distinct warnings. It bounds the memory use if a caller's field names vary with its data. */
 const WARNINGS_MAX = 100;
 
 /** Warns about the ignored options of one client. Each warning is emitted only once. */
-export class OptionCheck {
+export class IgnoredOptionWarner {
   readonly #client: string;
   #warned: Set<string> | undefined;
 
@@ -24,7 +27,7 @@ export class OptionCheck {
    * Warns about each field of `options` that is not in `names`. This runs on every call, so it allocates nothing unless
    * it finds a field that it has not warned about yet.
    */
-  names(options: object | undefined, names: Readonly<Record<string, true>> = CALL_OPTIONS, prefix = ""): void {
+  names(options: object | undefined, names: Readonly<Record<string, true>> = CALL_OPTION_NAMES, prefix = ""): void {
     for (const name in options) {
       if (names[name] === true || Reflect.get(options, name) === undefined || !this.#isNew(name)) continue;
       const field = unknownFields(prefix, options, names).find((found) => found.name === `${prefix}${name}`);

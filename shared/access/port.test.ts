@@ -11,12 +11,12 @@ import { SimApi } from "../../test/sim/hosts/sim-api.js";
 import { silentLogger } from "../env/env.js";
 import { OpError } from "../errors.js";
 import {
-  CALLS,
-  type CallsReplySent,
-  type CallsRequestSent,
+  CALLS_STREAM_METHOD,
+  createGrpcHandlers,
+  errorFromGrpcStatus,
   NODE_HOST_SERVICE,
-  opErrorOf,
-  serve,
+  type OutgoingCallsReply,
+  type OutgoingCallsRequest,
 } from "../wire/index.js";
 import { Access, type HostChannel, openChannel } from "./index.js";
 
@@ -34,7 +34,7 @@ interface Rig {
 
 async function grpcRig(t: TestContext, handlers: UntypedServiceImplementation): Promise<Rig> {
   const server = new Server();
-  server.addService({ read, watch, calls: CALLS }, handlers);
+  server.addService({ read, watch, calls: CALLS_STREAM_METHOD }, handlers);
   const channel = openChannel(await bindServer(server, "127.0.0.1:0"), new Access({}));
   t.after(() => {
     channel.destroy();
@@ -61,7 +61,7 @@ function handlersOf(host: EventTarget): UntypedServiceImplementation {
     host.dispatchEvent(new Event("hanging"));
     await new Promise(() => {});
   };
-  const methods = serve(
+  const methods = createGrpcHandlers(
     { read, watch },
     {
       async read({ shardId, query }, { signal, metadata }) {
@@ -76,7 +76,7 @@ function handlersOf(host: EventTarget): UntypedServiceImplementation {
     (method) => assert.fail(method),
   );
   const calls = (stream: CallsDuplex): void => {
-    stream.on("data", (request: CallsRequestSent) => stream.write({ lastId: request.calls?.[0]?.id ?? 0 }));
+    stream.on("data", (request: OutgoingCallsRequest) => stream.write({ lastId: request.calls?.[0]?.id ?? 0 }));
     stream.on("end", () => stream.end()).on("cancelled", () => host.dispatchEvent(new Event("canceled")));
   };
   return { ...methods, calls };
@@ -135,7 +135,7 @@ const CONTRACT: Record<string, (rig: Rig, host: EventTarget) => Promise<void>> =
     const duplex = channel.openCalls(new Metadata());
     const ids: unknown[] = [];
     duplex.write({ calls: [{ id: 1 }] });
-    await new Promise((resolve) => duplex.on("data", ({ lastId }: CallsReplySent) => resolve(ids.push(lastId))));
+    await new Promise((resolve) => duplex.on("data", ({ lastId }: OutgoingCallsReply) => resolve(ids.push(lastId))));
     channel.close();
     for (const id of [2, 3, 4, 5]) duplex.write({ calls: [{ id }] });
     duplex.end();
@@ -150,7 +150,9 @@ const CONTRACT: Record<string, (rig: Rig, host: EventTarget) => Promise<void>> =
   },
   async "a crash fails the open calls with an unknown outcome"({ channel, crash }, host) {
     const duplex = channel.openCalls(new Metadata());
-    const broken = new Promise((_, reject) => duplex.on("error", (error: ServiceError) => reject(opErrorOf(error))));
+    const broken = new Promise((_, reject) =>
+      duplex.on("error", (error: ServiceError) => reject(errorFromGrpcStatus(error))),
+    );
     host.addEventListener("hanging", crash);
     const calls = [broken, channel.call(read, { shardId: HANGS }, LIMIT)];
     await Promise.all(calls.map((call) => assert.rejects(call, { code: "DL_ERR_UNREACHABLE", outcome: "unknown" })));

@@ -35,17 +35,17 @@ import {
   callerForToken,
   callerOf,
   hasRemovedCa,
-  isRole,
+  isCallerRole,
   type MutualTls,
   openCertificates,
   openTokens,
   type Role,
   roleIncludes,
   type TlsMaterial,
-  type Tokens,
+  type WatchedTokens,
 } from "../tls/index.js";
-import { statusOf } from "../wire/grpc-status.js";
-import { type Connection, Connections, validCertificate } from "./connections.js";
+import { errorToGrpcStatus } from "../wire/grpc-status.js";
+import { type ConnectionAuthState, TlsConnectionTracker, validCertificate } from "./connections.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
 
 type Methods = Readonly<Record<string, { readonly path: string }>>;
@@ -63,7 +63,7 @@ export interface GuardOptions {
  * Metadata key with the name of the caller, for handlers. Hosts and masters may set it when they forward calls. For all
  * other callers the server overwrites it.
  */
-export const CALLER_KEY = "drumline-caller";
+export const CALLER_METADATA_KEY = "drumline-caller";
 /**
  * Metadata key with the role of the caller. The server does not set this key for hosts and masters, because they may
  * make all calls. When a host forwards a call or a watch of an object, it passes on the role of the original caller.
@@ -77,22 +77,22 @@ const ROLE_KEY = "drumline-role";
  */
 export function demandRole(metadata: Metadata, needed: Role, what: string): void {
   const [role] = metadata.get(ROLE_KEY).map(String);
-  if (role === undefined || (isRole(role) && roleIncludes(role, needed))) return;
-  const [name = ""] = metadata.get(CALLER_KEY).map(String);
+  if (role === undefined || (isCallerRole(role) && roleIncludes(role, needed))) return;
+  const [name = ""] = metadata.get(CALLER_METADATA_KEY).map(String);
   const detail = `${what} needs role ${needed}; ${decodeURIComponent(name)} has role ${role}`;
   throw new OpError("DL_ERR_PERMISSION_DENIED", detail);
 }
 
 /** Copies the caller's name and role into the metadata of a call that a host makes for this caller. */
 export function copyCaller(from: Metadata, to: Metadata): void {
-  for (const key of [CALLER_KEY, ROLE_KEY]) for (const value of from.get(key)) to.add(key, value);
+  for (const key of [CALLER_METADATA_KEY, ROLE_KEY]) for (const value of from.get(key)) to.add(key, value);
 }
 
 /** Interval at which open streams and the expiry of certificates are checked. */
 const REVIEW_MS = 5_000;
 
 /** The credentials of a call: a token, or the certificate of its connection. */
-type Shown = { readonly token: string } | { readonly connection: Connection } | undefined;
+type Shown = { readonly token: string } | { readonly connection: ConnectionAuthState } | undefined;
 
 /** Checks the caller of an open stream again. */
 type Review = () => void;
@@ -114,16 +114,16 @@ export class UnknownCaller extends OpError {}
  */
 export class Guard {
   readonly #certificates: Certificates;
-  readonly #tokens: Tokens | undefined;
+  readonly #tokens: WatchedTokens | undefined;
   readonly #env: GuardOptions["env"];
   readonly #unfollow: (() => void)[];
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
   readonly #mayLog: (kind: string) => boolean;
   /** The open gRPC connections. */
-  readonly #sessions: Connections<Http2Session>;
+  readonly #sessions: TlsConnectionTracker<Http2Session>;
   /** The open HTTPS connections. */
-  readonly #sockets: Connections<Socket>;
+  readonly #sockets: TlsConnectionTracker<Socket>;
   #material: TlsMaterial;
 
   /**
@@ -136,8 +136,8 @@ export class Guard {
     this.#tokens = tokenFile === undefined ? undefined : openTokens(tokenFile, env);
     this.#env = env;
     this.#mayLog = oncePerMinute(env.now);
-    this.#sessions = new Connections(env);
-    this.#sockets = new Connections(env);
+    this.#sessions = new TlsConnectionTracker(env);
+    this.#sockets = new TlsConnectionTracker(env);
     this.#material = this.#certificates.current;
     const unfollowTokens = this.#tokens?.follow(() => this.#review());
     const unfollowCertificates = this.#certificates.follow((material) => this.#onRenewal(material));
@@ -241,7 +241,7 @@ export class Guard {
         // The key for rate-limiting the log leaves out the peer's port, which differs for each connection.
         const kind = `${peer.replace(/:\d+$/, "")} ${error.message}`;
         if (this.#mayLog(kind)) this.#env.logger.info({ peer, error: error.message }, "a call was refused");
-        call.sendStatus(statusOf(error));
+        call.sendStatus(errorToGrpcStatus(error));
       };
       const mayCall = (caller: Caller | undefined): caller is Caller =>
         caller !== undefined && role !== undefined && roleIncludes(caller.role, role);
@@ -268,14 +268,14 @@ export class Guard {
             onCancel();
             // Handlers and forwarded calls have copied the caller's old name and role, so the stream must end even if
             // the caller is still authorized. The client then opens a new stream.
-            if (mayCall(current)) call.sendStatus(statusOf(callerChanged()));
+            if (mayCall(current)) call.sendStatus(errorToGrpcStatus(callerChanged()));
             else refuse(current);
           };
           this.#streams.add(review);
         }
         metadata.remove(AUTHORIZATION);
         if (!caller.isHost) {
-          metadata.set(CALLER_KEY, encodeURIComponent(caller.name));
+          metadata.set(CALLER_METADATA_KEY, encodeURIComponent(caller.name));
           metadata.set(ROLE_KEY, caller.role);
         }
         pass(metadata);
@@ -304,7 +304,7 @@ export class Guard {
  * Returns the credentials that a call presents. A token takes precedence over the connection's certificate, because the
  * certificate may belong to the caller's machine rather than to the caller.
  */
-function shownOf(authorization: unknown, connection: Connection | undefined): Shown {
+function shownOf(authorization: unknown, connection: ConnectionAuthState | undefined): Shown {
   if (connection !== undefined) connection.usesToken = authorization !== undefined;
   if (authorization !== undefined) return { token: BEARER.exec(String(authorization))?.[1] ?? "" };
   return connection && { connection };

@@ -7,7 +7,7 @@
  */
 
 /** A subscription. Of all subscriptions with the same `queue`, only one receives each message. */
-export interface Interest {
+export interface SubjectSubscription {
   readonly subject: string;
   readonly queue: string | undefined;
 }
@@ -27,7 +27,7 @@ interface Node<T> {
 const CACHED_SUBJECTS_MAX = 4096;
 
 /** The subscriptions of the embedded NATS broker, indexed by subject. NATS calls a subscription an "interest". */
-export class InterestTrie<T extends Interest> {
+export class SubscriptionTrie<T extends SubjectSubscription> {
   readonly #root: Node<T> = emptyNode();
   readonly #cache = new Map<string, MatchedSubscriptions<T>>();
   #size = 0;
@@ -101,7 +101,7 @@ function collect<T>(node: Node<T>, tokens: readonly string[], at: number, found:
   if (same !== undefined) collect(same, tokens, at + 1, found);
 }
 
-function group<T extends Interest>(found: readonly T[]): MatchedSubscriptions<T> {
+function group<T extends SubjectSubscription>(found: readonly T[]): MatchedSubscriptions<T> {
   const plain: T[] = [];
   const queues = new Map<string, T[]>();
   for (const interest of found) {

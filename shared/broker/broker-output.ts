@@ -12,7 +12,7 @@ const COPY_BYTES_MAX = 8 * 1024;
 const CRLF = "\r\n";
 
 /** Buffers the bytes that the embedded NATS broker sends to one client, until `flush` writes them to the socket. */
-export class ClientOutput {
+export class BrokerOutputBuffer {
   readonly #socket: Socket;
   #slab = Buffer.allocUnsafeSlow(0);
   /** Small writes are copied into the buffer `#slab`. Its bytes [start, end) are not in `#pieces` yet. */

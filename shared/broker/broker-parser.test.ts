@@ -1,19 +1,19 @@
 /**
- * CommandParser returns the same commands however the bytes are split into chunks. Invalid bytes end the session, and
- * the limits hold.
+ * NatsCommandParser returns the same commands however the bytes are split into chunks. Invalid bytes end the session,
+ * and the limits hold.
  */
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
-import { CommandParser, type CommandSink, ProtocolViolation } from "./broker-parser.js";
+import { NatsCommandParser, type NatsCommandSink, ProtocolViolation } from "./broker-parser.js";
 
 const LIMITS = { controlLineBytesMax: 64, payloadBytesMax: 200 };
 
 function recorder() {
   const events: string[] = [];
-  const sink: CommandSink = {
+  const sink: NatsCommandSink = {
     connect: (options) => events.push(`connect ${options}`),
     ping: () => events.push("ping"),
     pong: () => events.push("pong"),
@@ -22,7 +22,7 @@ function recorder() {
     subscribe: (subject, queue, sid) => events.push(`subscribe ${subject} ${queue} ${sid}`),
     unsubscribe: (sid, max) => events.push(`unsubscribe ${sid} ${max}`),
   };
-  return { events, parser: new CommandParser(LIMITS, sink) };
+  return { events, parser: new NatsCommandParser(LIMITS, sink) };
 }
 
 /** A command as bytes, and the event that it must cause. */
@@ -162,7 +162,7 @@ it("refuses too long, invalid and incomplete input", () => {
 
 it("a payload within one chunk is not copied", () => {
   const seen: Uint8Array[] = [];
-  const sink: CommandSink = {
+  const sink: NatsCommandSink = {
     connect() {},
     ping() {},
     pong() {},
@@ -170,7 +170,7 @@ it("a payload within one chunk is not copied", () => {
     subscribe() {},
     unsubscribe() {},
   };
-  const parser = new CommandParser(LIMITS, sink);
+  const parser = new NatsCommandParser(LIMITS, sink);
   const chunk = Buffer.from("PUB x 5\r\nhello\r\n");
   parser.push(chunk);
   assert.equal(seen[0]?.buffer, chunk.buffer);

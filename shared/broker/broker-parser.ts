@@ -13,8 +13,8 @@ export class ProtocolViolation extends Error {
   override readonly name = "ProtocolViolation";
 }
 
-/** The maximum sizes of a command line and of a payload that `CommandParser` accepts. */
-export interface ParserLimits {
+/** The maximum sizes of a command line and of a payload that `NatsCommandParser` accepts. */
+export interface NatsParserLimits {
   readonly controlLineBytesMax: number;
   readonly payloadBytesMax: number;
 }
@@ -27,8 +27,8 @@ export interface PublishCommand {
   readonly payload: Uint8Array;
 }
 
-/** Receives the NATS commands that `CommandParser` has parsed. */
-export interface CommandSink {
+/** Receives the NATS commands that `NatsCommandParser` has parsed. */
+export interface NatsCommandSink {
   connect(options: string): void;
   ping(): void;
   pong(): void;
@@ -52,9 +52,9 @@ const COUNT = /^[0-9]{1,9}$/;
 const GAP = /[ \t]+/;
 
 /** A streaming parser for the commands (PUB, SUB and so on) that a NATS client sends to the embedded broker. */
-export class CommandParser {
-  readonly #limits: ParserLimits;
-  readonly #sink: CommandSink;
+export class NatsCommandParser {
+  readonly #limits: NatsParserLimits;
+  readonly #sink: NatsCommandSink;
   /** Beginning of an incomplete line. */
   #line: Buffer = EMPTY;
   #announced: Announced | undefined;
@@ -63,7 +63,7 @@ export class CommandParser {
   /** Number of bytes that have been received into `#gathered`. */
   #gatheredBytes = 0;
 
-  constructor(limits: ParserLimits, sink: CommandSink) {
+  constructor(limits: NatsParserLimits, sink: NatsCommandSink) {
     this.#limits = limits;
     this.#sink = sink;
   }

@@ -7,18 +7,18 @@
 import type { Socket } from "node:net";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
-import { type InterestTrie, isBrokerSubject, isLiteralSubject } from "./broker-interest.js";
-import { ClientOutput } from "./broker-output.js";
+import { isBrokerSubject, isLiteralSubject, type SubscriptionTrie } from "./broker-interest.js";
+import { BrokerOutputBuffer } from "./broker-output.js";
 import {
-  CommandParser,
-  type CommandSink,
-  type ParserLimits,
+  NatsCommandParser,
+  type NatsCommandSink,
+  type NatsParserLimits,
   ProtocolViolation,
   type PublishCommand,
 } from "./broker-parser.js";
 
 /** The limits that the embedded NATS broker applies to each client connection. */
-export interface SessionLimits extends ParserLimits {
+export interface BrokerSessionLimits extends NatsParserLimits {
   readonly pendingBytesMax: number;
   readonly subscriptionsMax: number;
   readonly authTimeoutMs: number;
@@ -55,9 +55,9 @@ export interface ConnectOptions {
 /** The broker, as its sessions see it. */
 export interface BrokerSessionContext {
   readonly env: Pick<Env, "timers" | "logger">;
-  readonly limits: SessionLimits;
+  readonly limits: BrokerSessionLimits;
   readonly authRequired: boolean;
-  readonly interest: InterestTrie<BrokerSubscription>;
+  readonly interest: SubscriptionTrie<BrokerSubscription>;
   /** Returns the INFO message for this client. */
   info(clientId: number): string;
   authorize(options: ConnectOptions): boolean;
@@ -77,12 +77,12 @@ const LINGER_MS = 1000;
  * One client connection of the embedded NATS broker. It runs the client's commands, and delivers messages to the
  * client.
  */
-export class BrokerSession implements CommandSink {
+export class BrokerSession implements NatsCommandSink {
   readonly id: number;
   readonly #owner: BrokerSessionContext;
   readonly #socket: Socket;
-  readonly #output: ClientOutput;
-  readonly #parser: CommandParser;
+  readonly #output: BrokerOutputBuffer;
+  readonly #parser: NatsCommandParser;
   readonly #subscriptions = new Map<string, BrokerSubscription>();
   #options: ConnectOptions | undefined;
   #over = false;
@@ -93,8 +93,8 @@ export class BrokerSession implements CommandSink {
     this.#owner = owner;
     this.#socket = socket;
     this.id = id;
-    this.#output = new ClientOutput(socket);
-    this.#parser = new CommandParser(owner.limits, this);
+    this.#output = new BrokerOutputBuffer(socket);
+    this.#parser = new NatsCommandParser(owner.limits, this);
     socket.setNoDelay(true);
     socket.on("data", (chunk) => this.#onData(chunk));
     socket.on("error", () => this.#end());

@@ -14,14 +14,14 @@ import { type AddressInfo, createServer, isIPv6, type Server, type Socket } from
 import type { Env, TimerHandle } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { errorText, OpError } from "../errors.js";
-import { InterestTrie } from "./broker-interest.js";
+import { SubscriptionTrie } from "./broker-interest.js";
 import type { PublishCommand } from "./broker-parser.js";
 import {
   BrokerSession,
   type BrokerSessionContext,
+  type BrokerSessionLimits,
   type BrokerSubscription,
   type ConnectOptions,
-  type SessionLimits,
 } from "./broker-session.js";
 
 /** The address, credentials and limits of the small NATS broker that `startEmbeddedBroker` runs in this process. */
@@ -81,9 +81,9 @@ export async function startEmbeddedBroker(options: EmbeddedBrokerOptions = {}): 
 
 class Broker implements EmbeddedBroker, BrokerSessionContext {
   readonly env: Pick<Env, "timers" | "logger" | "random">;
-  readonly limits: SessionLimits;
+  readonly limits: BrokerSessionLimits;
   readonly authRequired: boolean;
-  readonly interest = new InterestTrie<BrokerSubscription>();
+  readonly interest = new SubscriptionTrie<BrokerSubscription>();
   readonly #options: EmbeddedBrokerOptions;
   readonly #host: string;
   readonly #serverId: string;

@@ -14,11 +14,11 @@
 import { MalformedError } from "../codec/bytes.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText, isOpError, OpError } from "../errors.js";
-import { FRAMING_LIMITS, MessageIds, Reassembler, splitPayload } from "./framing.js";
+import { FRAMING_LIMITS, MessageIdGenerator, PayloadReassembler, splitPayload } from "./framing.js";
 import { LostSubscriptions } from "./lost-subscriptions.js";
 import type { Bus, BusMessage, BusStatus, BusSubscription, RequestOptions } from "./port.js";
-import { checkPattern, checkSubject, isSubject } from "./subjects.js";
-import { WaitTable } from "./wait-table.js";
+import { checkSubject, checkSubjectPattern, isSubject } from "./subjects.js";
+import { PendingPromiseTable } from "./wait-table.js";
 
 /** A connection to a broker. A connection that has been lost is never used again. */
 export interface BusLink {
@@ -36,7 +36,7 @@ export interface BusLink {
 }
 
 /** A message that the broker has delivered for the subscription with the id `sid`. */
-export interface Delivery {
+export interface BrokerDelivery {
   readonly sid: number;
   readonly subject: string;
   readonly reply: string | undefined;
@@ -67,10 +67,10 @@ export class BusCore implements Bus {
   readonly #onClose: () => Promise<void>;
   readonly #onMove: BusCoreOptions["onMove"];
   readonly #inbox: string;
-  readonly #ids: MessageIds;
-  readonly #reassembler: Reassembler;
-  readonly #requests: WaitTable<Uint8Array>;
-  readonly #readiness: WaitTable<undefined>;
+  readonly #ids: MessageIdGenerator;
+  readonly #reassembler: PayloadReassembler;
+  readonly #requests: PendingPromiseTable<Uint8Array>;
+  readonly #readiness: PendingPromiseTable<undefined>;
   readonly #subscribers = new Map<number, Subscriber>();
   readonly #listeners = new Set<(status: BusStatus) => void>();
   readonly #lostSubscriptions: LostSubscriptions;
@@ -87,10 +87,10 @@ export class BusCore implements Bus {
     this.#onClose = options.onClose;
     this.#onMove = options.onMove;
     this.#inbox = `${options.inboxPrefix ?? "_INBOX"}.${options.env.random.hex(12)}`;
-    this.#ids = new MessageIds(options.env.random.int(2 ** 32));
-    this.#reassembler = new Reassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
-    this.#requests = new WaitTable(options.env.timers);
-    this.#readiness = new WaitTable(options.env.timers);
+    this.#ids = new MessageIdGenerator(options.env.random.int(2 ** 32));
+    this.#reassembler = new PayloadReassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
+    this.#requests = new PendingPromiseTable(options.env.timers);
+    this.#readiness = new PendingPromiseTable(options.env.timers);
     this.#lostSubscriptions = new LostSubscriptions({
       env: options.env,
       resubscribe: (sids, handled) => this.#resubscribe(sids, handled),
@@ -135,7 +135,7 @@ export class BusCore implements Bus {
     this.#lost += this.#requests.failAll(() => new OpError("DL_ERR_BUS_LOST", reason));
   }
 
-  receive(delivery: Delivery): void {
+  receive(delivery: BrokerDelivery): void {
     const { sid, subject, frame } = delivery;
     const subscriber = this.#subscribers.get(sid);
     if (sid === INBOX_SID ? !this.#requests.has(subject) : subscriber === undefined) return;
@@ -198,7 +198,7 @@ export class BusCore implements Bus {
   }
 
   subscribe(pattern: string, handler: (message: BusMessage) => void): BusSubscription {
-    checkPattern(pattern);
+    checkSubjectPattern(pattern);
     this.#checkOpen();
     const sid = this.#nextSid;
     this.#nextSid += 1;

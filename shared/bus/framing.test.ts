@@ -9,7 +9,7 @@ import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
 import { isOpError } from "../errors.js";
-import { FRAMING_LIMITS, type FramingLimits, MessageIds, Reassembler, splitPayload } from "./framing.js";
+import { FRAMING_LIMITS, type FramingLimits, MessageIdGenerator, PayloadReassembler, splitPayload } from "./framing.js";
 
 const crc32 = (bytes: Uint8Array, seed = 0): number => zlib.crc32(bytes, seed);
 
@@ -18,16 +18,18 @@ function reassembler(limits: Partial<FramingLimits> = {}) {
   const onLost = (count: number): void => {
     lost.count += count;
   };
-  return { reassembler: new Reassembler({ crc32, onLost, limits }), lost };
+  return { reassembler: new PayloadReassembler({ crc32, onLost, limits }), lost };
 }
 
-const split = (payload: Uint8Array, frameBytesMax: number, ids = new MessageIds(1)): Uint8Array[] =>
+const split = (payload: Uint8Array, frameBytesMax: number, ids = new MessageIdGenerator(1)): Uint8Array[] =>
   splitPayload(payload, { frameBytesMax, ids, crc32 });
 
 it("golden: the bytes of a whole frame and of a part", () => {
   assert.equal(Buffer.from(split(Uint8Array.of(5, 6), 100)[0] ?? []).toString("hex"), "010506");
   const payload = new Uint8Array(26).fill(7);
-  const parts = split(payload, 24, new MessageIds(0x0a0b0c0d)).map((frame) => Buffer.from(frame).toString("hex"));
+  const parts = split(payload, 24, new MessageIdGenerator(0x0a0b0c0d)).map((frame) =>
+    Buffer.from(frame).toString("hex"),
+  );
   // kind, sender, count, part, parts, payload bytes, crc32, bytes
   const checksum = "a6528414";
   assert.equal(parts.length, 9);
@@ -76,7 +78,7 @@ it("a message with a lost part is lost, counted once, and its late parts have no
 
 it("number and bytes of incomplete messages are bounded, the oldest are dropped", () => {
   const many = reassembler({ partialMessagesMax: 3 });
-  const ids = new MessageIds(9);
+  const ids = new MessageIdGenerator(9);
   const messages = Array.from({ length: 5 }, () => split(new Uint8Array(100), 60, ids));
   for (const [first] of messages) many.reassembler.accept("s", first ?? new Uint8Array(), 0);
   assert.deepEqual([many.reassembler.pending, many.lost.count], [3, 2]);
@@ -90,12 +92,15 @@ it("number and bytes of incomplete messages are bounded, the oldest are dropped"
 
 it("streams and senders do not interfere", () => {
   const { reassembler: into } = reassembler();
-  const [one, two] = [split(new Uint8Array(50).fill(1), 60, new MessageIds(1)), split(new Uint8Array(50).fill(2), 60)];
+  const [one, two] = [
+    split(new Uint8Array(50).fill(1), 60, new MessageIdGenerator(1)),
+    split(new Uint8Array(50).fill(2), 60),
+  ];
   assert.equal(one.length, 1);
   assert.equal(two.length, 1);
   const [a, b] = [
-    split(new Uint8Array(70).fill(1), 60, new MessageIds(1)),
-    split(new Uint8Array(70).fill(2), 60, new MessageIds(2)),
+    split(new Uint8Array(70).fill(1), 60, new MessageIdGenerator(1)),
+    split(new Uint8Array(70).fill(2), 60, new MessageIdGenerator(2)),
   ];
   const at = (frames: Uint8Array[], index: number): Uint8Array => frames[index] ?? new Uint8Array();
   assert.equal(into.accept("s", at(a, 0), 0), undefined);

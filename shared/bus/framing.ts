@@ -36,7 +36,7 @@ export const FRAMING_LIMITS = {
 export type FramingLimits = { readonly [K in keyof typeof FRAMING_LIMITS]: number };
 
 /** Creates message ids from a random number of this bus and a counter. */
-export class MessageIds {
+export class MessageIdGenerator {
   readonly #nonce: number;
   #count = 0;
 
@@ -51,15 +51,15 @@ export class MessageIds {
 }
 
 /** The options of `splitPayload`, which divides a large bus message into frames that the broker accepts. */
-export interface SplitOptions {
+export interface SplitPayloadOptions {
   /** Maximum size of one frame with its header. */
   readonly frameBytesMax: number;
-  readonly ids: MessageIds;
+  readonly ids: MessageIdGenerator;
   readonly crc32: Crc32;
 }
 
 /** Returns the frames of a payload, in sending order. Throws DL_ERR_PAYLOAD_TOO_BIG. */
-export function splitPayload(payload: Uint8Array, options: SplitOptions): Uint8Array[] {
+export function splitPayload(payload: Uint8Array, options: SplitPayloadOptions): Uint8Array[] {
   if (payload.length + 1 <= options.frameBytesMax) {
     const frame = new Uint8Array(payload.length + 1);
     frame[0] = WHOLE;
@@ -93,7 +93,7 @@ interface Unfinished {
   lastAtMs: number;
 }
 
-export interface ReassemblerOptions {
+export interface PayloadReassemblerOptions {
   readonly crc32: Crc32;
   /** Called with the number of dropped payloads. */
   readonly onLost: (count: number) => void;
@@ -104,7 +104,7 @@ export interface ReassemblerOptions {
  * Reassembles payloads that were split into parts. Several subscriptions may receive the same parts, so the parts are
  * collected separately for each `stream`. A `stream` is a string that identifies a subscription and subject.
  */
-export class Reassembler {
+export class PayloadReassembler {
   readonly #crc32: Crc32;
   readonly #onLost: (count: number) => void;
   readonly #limits: FramingLimits;
@@ -113,7 +113,7 @@ export class Reassembler {
   readonly #finished = new Set<string>();
   #heldBytes = 0;
 
-  constructor(options: ReassemblerOptions) {
+  constructor(options: PayloadReassemblerOptions) {
     this.#crc32 = options.crc32;
     this.#onLost = options.onLost;
     this.#limits = { ...FRAMING_LIMITS, ...options.limits };

@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { errorText, OpError } from "../errors.js";
-import { decodeText } from "../input/input-text.js";
+import { decodeTextFile } from "../input/input-text.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus } from "./port.js";
 
@@ -109,7 +109,7 @@ function partOf(key: string, path: string, part: RegExp, expected: string): stri
   } catch (error) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${key} ${path} cannot be read (${errorText(error)})`);
   }
-  const [found] = part.exec(decodeText(bytes, `${key} ${path}`)) ?? [];
+  const [found] = part.exec(decodeTextFile(bytes, `${key} ${path}`)) ?? [];
   if (found === undefined) throw new OpError("DL_ERR_INVALID_CONFIG", `${key} ${path} does not hold ${expected}`);
   return found;
 }

@@ -19,7 +19,7 @@ import { isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 import type { Bus, BusStatus } from "./port.js";
-import { parseServer, serverText } from "./server-address.js";
+import { formatNatsHostPort, parseNatsServerAddress } from "./server-address.js";
 
 const LONG_TIMEOUT = { timeoutMs: 20_000 };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
@@ -360,11 +360,11 @@ describe("NATS bus", () => {
         String(servers),
       );
     }
-    const text = (server: string): string => serverText(parseServer(server));
+    const text = (server: string): string => formatNatsHostPort(parseNatsServerAddress(server));
     assert.equal(text("h"), "h:4222");
     assert.equal(text("h:1"), "h:1");
     assert.equal(text("nats://[::1]:5"), "[::1]:5");
     assert.equal(text("tls://u:p@h.example:80"), "h.example:80");
-    assert.equal(parseServer("tls://h").tls, true);
+    assert.equal(parseNatsServerAddress("tls://h").tls, true);
   });
 });

@@ -19,7 +19,13 @@ import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { BusCore, type BusLink } from "./bus-core.js";
 import type { Bus } from "./port.js";
-import { parseServer, probeServer, type ServerAddress, serverIdentityOptions, serverText } from "./server-address.js";
+import {
+  formatNatsHostPort,
+  type NatsServerAddress,
+  parseNatsServerAddress,
+  probeNatsServer,
+  serverIdentityOptions,
+} from "./server-address.js";
 
 /** Options of `createNatsBus`: the servers, the credentials, and the settings of the connection. */
 export interface NatsBusOptions {
@@ -62,7 +68,7 @@ export interface NatsTlsOptions {
 /** Returns immediately and connects in the background. Throws DL_ERR_INVALID_ADDRESS for an invalid address. */
 export function createNatsBus(options: NatsBusOptions): Bus {
   const servers = (typeof options.servers === "string" ? options.servers.split(",") : options.servers).map((text) =>
-    parseServer(text.trim()),
+    parseNatsServerAddress(text.trim()),
   );
   if (servers.length === 0) throw new OpError("DL_ERR_INVALID_ADDRESS", "no NATS server given");
   const connector = new Connector(options, servers);
@@ -88,7 +94,7 @@ const LATER_TLS = "the NATS server does not begin with TLS: natsTlsFirst is for 
 
 interface Connected {
   readonly connection: NatsConnection;
-  readonly server: ServerAddress;
+  readonly server: NatsServerAddress;
 }
 
 class Connector {
@@ -96,7 +102,7 @@ class Connector {
   readonly #options: NatsBusOptions;
   readonly #env: Env;
   readonly #abort = new AbortController();
-  #servers: readonly ServerAddress[];
+  #servers: readonly NatsServerAddress[];
   #isFinding = false;
   #nextServer: number;
   #failures = 0;
@@ -108,7 +114,7 @@ class Connector {
   /** The new connection that was opened to switch servers. It takes over when the current connection has closed. */
   #successor: Connected | undefined;
 
-  constructor(options: NatsBusOptions, servers: readonly ServerAddress[]) {
+  constructor(options: NatsBusOptions, servers: readonly NatsServerAddress[]) {
     this.#options = options;
     this.#env = options.env;
     this.#servers = servers;
@@ -166,7 +172,10 @@ class Connector {
         this.#successor = { connection, server };
         return await closeHard(from);
       } catch (error) {
-        this.#env.logger.debug({ server: serverText(server), error: errorText(error) }, "cannot move to this server");
+        this.#env.logger.debug(
+          { server: formatNatsHostPort(server), error: errorText(error) },
+          "cannot move to this server",
+        );
       }
     }
   }
@@ -181,7 +190,7 @@ class Connector {
     this.#isFinding = true;
     try {
       const found = await findServers();
-      if (found.length > 0) this.#servers = found.map(parseServer);
+      if (found.length > 0) this.#servers = found.map(parseNatsServerAddress);
     } catch (error) {
       this.#env.logger.warn({ error: errorText(error) }, "cannot find the servers of the message bus");
     } finally {
@@ -189,9 +198,9 @@ class Connector {
     }
   }
 
-  async #dial(server: ServerAddress, greetingMs?: number): Promise<NatsConnection> {
+  async #dial(server: NatsServerAddress, greetingMs?: number): Promise<NatsConnection> {
     const timeoutMs = this.#options.connectTimeoutMs ?? 5000;
-    const { address, offersTls } = await probeServer(server, {
+    const { address, offersTls } = await probeNatsServer(server, {
       timers: this.#env.timers,
       timeoutMs: greetingMs ?? timeoutMs,
       signal: this.#abort.signal,
@@ -225,11 +234,11 @@ class Connector {
     this.#failures = 0;
     const link = new NatsLink(connection, this.core, this.#env);
     void this.#watch(connection, link);
-    this.#env.logger.info({ server: serverText(server) }, "connected to the message bus");
+    this.#env.logger.info({ server: formatNatsHostPort(server) }, "connected to the message bus");
     this.#warned = false;
     if (this.#servers.length === 1 && connection.info?.cluster !== undefined && !this.#warnedOfOneAddress) {
       this.#warnedOfOneAddress = true;
-      this.#env.logger.warn({ server: serverText(server) }, ONE_ADDRESS);
+      this.#env.logger.warn({ server: formatNatsHostPort(server) }, ONE_ADDRESS);
     }
     this.core.linkUp(link);
     const reason = await lost;
@@ -238,7 +247,7 @@ class Connector {
     this.#successor = undefined;
     if (successor !== undefined || this.#abort.signal.aborted) return successor;
     this.#sayDown(server, reason instanceof Error ? reason.message : "the connection was closed");
-    this.core.linkDown(`the connection to ${serverText(server)} was lost`);
+    this.core.linkDown(`the connection to ${formatNatsHostPort(server)} was lost`);
     return undefined;
   }
 
@@ -261,9 +270,9 @@ class Connector {
     }
   }
 
-  #sayDown(server: ServerAddress, error: string): void {
+  #sayDown(server: NatsServerAddress, error: string): void {
     if (this.#abort.signal.aborted) return;
-    const fields = { server: serverText(server), error };
+    const fields = { server: formatNatsHostPort(server), error };
     if (this.#warned) this.#env.logger.debug(fields, "the message bus is still unreachable");
     else if (/authorization|authentication/i.test(error)) this.#env.logger.warn(fields, REFUSED);
     else this.#env.logger.warn(fields, "the message bus is unreachable; retrying");
@@ -407,11 +416,11 @@ class NatsLink implements BusLink {
 function clientOptions(
   nats: Pick<typeof import("nats"), "credsAuthenticator" | "nkeyAuthenticator">,
   options: NatsBusOptions,
-  server: ServerAddress,
+  server: NatsServerAddress,
   timeoutMs: number,
 ): ConnectionOptions {
   const client: ConnectionOptions = {
-    servers: [serverText(server)],
+    servers: [formatNatsHostPort(server)],
     timeout: timeoutMs,
     reconnect: false,
     noAsyncTraces: true,

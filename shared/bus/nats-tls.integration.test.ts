@@ -11,7 +11,7 @@ import { startEmbeddedBroker } from "../broker/embedded-broker.js";
 import { type Logger, silentLogger } from "../env/env.js";
 import { createRealEnv } from "../env/real-env.js";
 import { createNatsBus, type NatsTlsOptions } from "./nats-bus.js";
-import { parseServer, probeServer, serverIdentityOptions } from "./server-address.js";
+import { parseNatsServerAddress, probeNatsServer, serverIdentityOptions } from "./server-address.js";
 
 const ca = new TestCa();
 after(() => ca.remove());
@@ -96,9 +96,9 @@ test("a frozen server that should begin with TLS fails the probe", async (t) => 
   const server = createServer((socket) => socket.on("error", () => {}).resume()).listen(0, "127.0.0.1");
   await once(server, "listening");
   t.after(() => server.close());
-  const address = parseServer(`127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const address = parseNatsServerAddress(`127.0.0.1:${(server.address() as AddressInfo).port}`);
   const options = { timers: createRealEnv().timers, timeoutMs: 100, signal: t.signal, greeting: false };
-  await assert.rejects(probeServer(address, options), { code: "DL_ERR_UNREACHABLE" });
+  await assert.rejects(probeNatsServer(address, options), { code: "DL_ERR_UNREACHABLE" });
 });
 
 test("a server that requires TLS gets it without settings, verified with the system's CAs", async () => {

@@ -17,8 +17,8 @@ import type { Timers } from "../env/env.js";
 import { OpError } from "../errors.js";
 import { isLoopback } from "../input/host-port.js";
 
-/** The parsed address of a NATS server (see `parseServer`). */
-export interface ServerAddress {
+/** The parsed address of a NATS server (see `parseNatsServerAddress`). */
+export interface NatsServerAddress {
   readonly host: string;
   readonly port: number;
   /** Credentials in the address; empty if there are none. */
@@ -33,7 +33,7 @@ const GREETING = "INFO ";
 const GREETING_BYTES_MAX = 64 * 1024;
 
 /** Parses `host`, `host:port`, `nats://user:pass@host:port` or `tls://…`. Throws DL_ERR_INVALID_ADDRESS. */
-export function parseServer(text: string): ServerAddress {
+export function parseNatsServerAddress(text: string): NatsServerAddress {
   const withScheme = text.includes("://") ? text : `nats://${text}`;
   let url: URL;
   try {
@@ -52,7 +52,7 @@ export function parseServer(text: string): ServerAddress {
 }
 
 /** Returns `host:port` without credentials, for messages and for the client. */
-export function serverText(server: ServerAddress): string {
+export function formatNatsHostPort(server: NatsServerAddress): string {
   return `${server.host.includes(":") ? `[${server.host}]` : server.host}:${server.port}`;
 }
 
@@ -63,16 +63,16 @@ export function serverText(server: ServerAddress): string {
  */
 export function serverWithoutCredentials(text: string, machine?: string): string | undefined {
   try {
-    const server = parseServer(text);
+    const server = parseNatsServerAddress(text);
     const host = machine !== undefined && isLoopback(server.host) ? machine : server.host;
-    return `${server.tls ? "tls" : "nats"}://${serverText({ ...server, host })}`;
+    return `${server.tls ? "tls" : "nats"}://${formatNatsHostPort({ ...server, host })}`;
   } catch {
     return undefined;
   }
 }
 
 /** Options for node:tls that check the server's certificate. */
-export interface ServerIdentity {
+export interface TlsServerIdentityOptions {
   readonly servername?: string;
   readonly checkServerIdentity: (name: string, certificate: PeerCertificate) => Error | undefined;
 }
@@ -82,7 +82,7 @@ export interface ServerIdentity {
  * check `localhost` instead, because an IP address cannot be a TLS server name (RFC 6066). For loopback addresses, a
  * certificate for `localhost` is accepted too.
  */
-export function serverIdentityOptions({ host }: Pick<ServerAddress, "host">): ServerIdentity {
+export function serverIdentityOptions({ host }: Pick<NatsServerAddress, "host">): TlsServerIdentityOptions {
   const check = (_: string, certificate: PeerCertificate): Error | undefined => {
     const error = checkServerIdentity(host, certificate);
     if (error === undefined || !isLoopback(host)) return error;
@@ -91,8 +91,8 @@ export function serverIdentityOptions({ host }: Pick<ServerAddress, "host">): Se
   return { ...(isIP(host) === 0 ? { servername: host } : {}), checkServerIdentity: check };
 }
 
-/** The options of `probeServer`, which checks whether a NATS server answers at an address. */
-export interface ProbeOptions {
+/** The options of `probeNatsServer`, which checks whether a NATS server answers at an address. */
+export interface NatsProbeOptions {
   readonly timers: Timers;
   readonly timeoutMs: number;
   readonly signal: AbortSignal;
@@ -105,8 +105,8 @@ export interface ProbeOptions {
   readonly tls?: { readonly certFile?: string; readonly keyFile?: string } | undefined;
 }
 
-/** What `probeServer` has learned about a NATS server that answered. */
-export interface ProbeResult {
+/** What `probeNatsServer` has learned about a NATS server that answered. */
+export interface NatsProbeResult {
   /** The IP address that has answered. The server's name may resolve to several addresses. */
   readonly address: string;
   /** True if the server offers or requires TLS. */
@@ -114,12 +114,12 @@ export interface ProbeResult {
 }
 
 /** Resolves when a broker sends its greeting. Rejects with DL_ERR_UNREACHABLE or DL_ERR_CANCELED. */
-export function probeServer(server: ServerAddress, options: ProbeOptions): Promise<ProbeResult> {
+export function probeNatsServer(server: NatsServerAddress, options: NatsProbeOptions): Promise<NatsProbeResult> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: server.host, port: server.port });
     // Set once the server has sent its greeting or finished the TLS handshake. After that, a failure no longer makes
     // the server count as unreachable.
-    let answer: ProbeResult | undefined;
+    let answer: NatsProbeResult | undefined;
     const answered = (offersTls: boolean, expectsTls: boolean): void => {
       const result = { address: socket.remoteAddress ?? server.host, offersTls };
       socket.removeAllListeners("data");
@@ -131,7 +131,7 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
         answer = result;
       });
     };
-    const done = (result: ProbeResult | OpError): void => {
+    const done = (result: NatsProbeResult | OpError): void => {
       timer.cancel();
       options.signal.removeEventListener("abort", onAbort);
       socket.removeAllListeners();
@@ -142,8 +142,8 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
       else resolve(result);
     };
     const unreachable = (why: string): void =>
-      done(answer ?? new OpError("DL_ERR_UNREACHABLE", `${serverText(server)}: ${why}`));
-    const onAbort = (): void => done(new OpError("DL_ERR_CANCELED", `connecting to ${serverText(server)}`));
+      done(answer ?? new OpError("DL_ERR_UNREACHABLE", `${formatNatsHostPort(server)}: ${why}`));
+    const onAbort = (): void => done(new OpError("DL_ERR_CANCELED", `connecting to ${formatNatsHostPort(server)}`));
     const timer = options.timers.after(options.timeoutMs, () => unreachable(`no answer in ${options.timeoutMs} ms`));
     let greeting = "";
     socket.on("error", (error) => unreachable(error.message));
@@ -168,7 +168,7 @@ export function probeServer(server: ServerAddress, options: ProbeOptions): Promi
  * Returns undefined if the certificate files are unusable; the real connection will report that problem, and any TLS
  * error. Destroying `socket` also ends the TLS connection.
  */
-function shakeHandsAndClose(socket: Socket, server: ServerAddress, { tls }: ProbeOptions): Socket | undefined {
+function shakeHandsAndClose(socket: Socket, server: NatsServerAddress, { tls }: NatsProbeOptions): Socket | undefined {
   const read = (file: string | undefined): Buffer | undefined => (file === undefined ? undefined : readFileSync(file));
   try {
     const own = { cert: read(tls?.certFile), key: read(tls?.keyFile) };

@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { it } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
-import { InterestTrie } from "../broker/broker-interest.js";
+import { SubscriptionTrie } from "../broker/broker-interest.js";
 import { isOpError } from "../errors.js";
 import {
   DISCOVER_SUBJECT,
   hostSubject,
-  isPattern,
   isSubject,
+  isSubjectPattern,
   probeSubject,
   registryGetSubject,
   registrySubject,
@@ -44,7 +44,7 @@ it("matches like the broker's trie", () => {
     .map(([tokens, rest]) => [...tokens, ...(rest ? [">"] : [])].join("."));
   fc.assert(
     fc.property(fc.array(pattern, { maxLength: 6 }), fc.array(subject, { maxLength: 6 }), (patterns, subjects) => {
-      const trie = new InterestTrie<{ subject: string; queue: undefined }>();
+      const trie = new SubscriptionTrie<{ subject: string; queue: undefined }>();
       const interests = patterns.map((each) => ({ subject: each, queue: undefined }));
       for (const interest of interests) trie.add(interest);
       const check = (): void => {
@@ -66,11 +66,11 @@ it("matches like the broker's trie", () => {
 
 it("distinguishes subjects from patterns", () => {
   for (const good of ["a", "a.b", "_INBOX.0af.12", "$SYS.x", "a-b.c_d"]) {
-    assert.ok(isSubject(good) && isPattern(good), good);
+    assert.ok(isSubject(good) && isSubjectPattern(good), good);
   }
   for (const pattern of ["*", ">", "a.*.b", "a.>", "*.*"])
-    assert.ok(!isSubject(pattern) && isPattern(pattern), pattern);
+    assert.ok(!isSubject(pattern) && isSubjectPattern(pattern), pattern);
   for (const bad of ["", ".", "a.", ".a", "a..b", "a b", "a\tb", "a\r\n", "é", ">.a", "a*", "a.b>"]) {
-    assert.ok(!isSubject(bad) && !isPattern(bad), bad);
+    assert.ok(!isSubject(bad) && !isSubjectPattern(bad), bad);
   }
 });

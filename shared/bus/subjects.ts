@@ -77,7 +77,7 @@ export function probeSubject(deploymentId: number, masterId: string | number): s
 }
 
 /** Matches the probe subjects of all masters. */
-export function probesPattern(deploymentId: number): string {
+export function allProbeSubjectsPattern(deploymentId: number): string {
   return `${prefix(deploymentId)}.probe.*`;
 }
 
@@ -104,7 +104,7 @@ export function isSubject(text: string): boolean {
 }
 
 /** True if `text` can be subscribed to. `*` is allowed as token, and `>` as last token. */
-export function isPattern(text: string): boolean {
+export function isSubjectPattern(text: string): boolean {
   if (text.length > SUBJECT_CHARS_MAX) return false;
   const parts = text.split(".");
   return parts.every(
@@ -117,8 +117,8 @@ export function checkSubject(subject: string): void {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `subject ${JSON.stringify(subject)}, expected tokens between dots`);
 }
 
-export function checkPattern(pattern: string): void {
-  if (isPattern(pattern)) return;
+export function checkSubjectPattern(pattern: string): void {
+  if (isSubjectPattern(pattern)) return;
   throw new OpError(
     "DL_ERR_INVALID_ARGUMENT",
     `subscription ${JSON.stringify(pattern)}, expected tokens, * or a final > between dots`,

@@ -14,7 +14,7 @@ interface Wait<V> {
 }
 
 /** A table of pending promises by key. Each waits until its key is settled, its timeout passes or its signal aborts. */
-export class WaitTable<V> {
+export class PendingPromiseTable<V> {
   readonly #timers: Timers;
   readonly #waits = new Map<string, Wait<V>>();
 

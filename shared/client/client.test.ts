@@ -5,7 +5,7 @@ import * as http2 from "node:http2";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Server, ServerCredentials } from "@grpc/grpc-js";
-import { decodeKvAnswer, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText, kvApp } from "../../nodehost/apps/index.js";
 import { addFakeHost } from "../../test/kit/fake-host.js";
 import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
@@ -83,7 +83,7 @@ test("HostClient: write, batch, read, membership and info of a real host", async
   assert.equal(answer.value, 0);
   assert.ok(answer.index > 0);
   assert.equal((await client.proposeBatch(SHARD, [kvPut("b", "1"), kvPut("c", "1")])).length, 2);
-  const query = encodeKvQuery({ op: "get", key: kvBytes("a") });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText("a") });
   for (const stale of [false, true]) {
     const bytes = await client.read(SHARD, query, { stale });
     assert.ok(bytes !== undefined);
@@ -127,7 +127,7 @@ test("ShardClient tries the next host after a certain refusal, and stays with th
   const busy = await fakeHost(t, refusal("DL_ERR_SHARD_NOT_READY"));
   const gone = ["SHARD_NOT_FOUND", "REPLICA_REMOVED", "REPLICA_SUPERSEDED", "REPLICA_FENCED"] as const;
   const away = await Promise.all(gone.map((name) => fakeHost(t, refusal(`DL_ERR_${name}`))));
-  const good = await fakeHost(t, async () => kvBytes("yes"));
+  const good = await fakeHost(t, async () => encodeKvText("yes"));
   const addresses = [busy, ...away, good].map(({ address }) => address);
   const calls = (): number[] => [busy, ...away, good].map((host) => host.calls.length);
   const client = shardClient(t, [await deadAddress(), ...addresses]);
@@ -136,14 +136,14 @@ test("ShardClient tries the next host after a certain refusal, and stays with th
   await client.propose(SHARD, kvPut("a", "2"));
   assert.deepEqual(calls(), [1, 1, 1, 1, 1, 2]);
   const reader = shardClient(t, addresses);
-  assert.equal(Buffer.from((await reader.read(SHARD, kvBytes("q"))) ?? []).toString(), "yes");
+  assert.equal(Buffer.from((await reader.read(SHARD, encodeKvText("q"))) ?? []).toString(), "yes");
   assert.deepEqual(calls(), [2, 2, 2, 2, 2, 3]);
 });
 
 test("a host that refuses because of its own data or disk does not end the call: another one serves it", async (t) => {
   const own = ["DATA_LOST", "DATA_STALE", "HOST_CLONED", "LOGDB_CORRUPT", "MACHINE_AHEAD", "DISK_FULL"] as const;
   const hosts = await Promise.all(own.map((name) => fakeHost(t, refusal(`DL_ERR_${name}`))));
-  const good = await fakeHost(t, async () => kvBytes("yes"));
+  const good = await fakeHost(t, async () => encodeKvText("yes"));
   const client = shardClient(
     t,
     [...hosts, good].map(({ address }) => address),
@@ -153,7 +153,7 @@ test("a host that refuses because of its own data or disk does not end the call:
     t,
     [...hosts, good].map(({ address }) => address),
   );
-  assert.equal(Buffer.from((await reader.read(SHARD, kvBytes("q"))) ?? []).toString(), "yes");
+  assert.equal(Buffer.from((await reader.read(SHARD, encodeKvText("q"))) ?? []).toString(), "yes");
 });
 
 test("callers without the permission are refused immediately by all hosts", async (t) => {
@@ -162,7 +162,7 @@ test("callers without the permission are refused immediately by all hosts", asyn
     t,
     hosts.map(({ address }) => address),
   );
-  await assert.rejects(client.read(SHARD, kvBytes("q"), { timeoutMs: 60_000 }), code("DL_ERR_PERMISSION_DENIED"));
+  await assert.rejects(client.read(SHARD, encodeKvText("q"), { timeoutMs: 60_000 }), code("DL_ERR_PERMISSION_DENIED"));
   assert.deepEqual(
     hosts.map(({ calls }) => calls.length),
     [1, 1],
@@ -218,11 +218,11 @@ test("commands and queries may be strings", async (t) => {
 
 test("ShardClient never repeats a write with an unknown outcome, but a read (P38)", async (t) => {
   const unsure = await fakeHost(t, refusal("DL_ERR_SHARD_CLOSED"));
-  const good = await fakeHost(t, async () => kvBytes("yes"));
+  const good = await fakeHost(t, async () => encodeKvText("yes"));
   const client = shardClient(t, [unsure.address, good.address]);
   await assert.rejects(client.propose(SHARD, kvPut("a", "1")), code("DL_ERR_SHARD_CLOSED", "unknown"));
   assert.equal(good.calls.length, 0);
-  assert.equal(Buffer.from((await client.read(SHARD, kvBytes("q"))) ?? []).toString(), "yes");
+  assert.equal(Buffer.from((await client.read(SHARD, encodeKvText("q"))) ?? []).toString(), "yes");
   assert.deepEqual([unsure.calls.length, good.calls.length], [2, 1]);
 });
 
@@ -233,32 +233,35 @@ test("ShardClient gives up at its deadline with the last error, and immediately 
   assert.ok(busy.calls.length > 1);
   const removed = await fakeHost(t, refusal("DL_ERR_REPLICA_REMOVED"));
   const retrying = shardClient(t, [removed.address]);
-  await assert.rejects(retrying.read(SHARD, kvBytes("q"), { timeoutMs: 700 }), code("DL_ERR_REPLICA_REMOVED"));
+  await assert.rejects(retrying.read(SHARD, encodeKvText("q"), { timeoutMs: 700 }), code("DL_ERR_REPLICA_REMOVED"));
   assert.ok(removed.calls.length > 1 && removed.calls.length <= 7, "rounds after 20, 60, 140, 300, 620 ms, no more");
   const final = await fakeHost(t, refusal("DL_ERR_PAYLOAD_TOO_BIG"));
   const other = shardClient(t, [final.address]);
   await assert.rejects(other.propose(SHARD, kvPut("a", "1")), code("DL_ERR_PAYLOAD_TOO_BIG"));
   assert.equal(final.calls.length, 1);
   const nobody = shardClient(t, []);
-  await assert.rejects(nobody.read(SHARD, kvBytes("q"), { timeoutMs: 50 }), code("DL_ERR_UNREACHABLE", "rejected"));
+  await assert.rejects(
+    nobody.read(SHARD, encodeKvText("q"), { timeoutMs: 50 }),
+    code("DL_ERR_UNREACHABLE", "rejected"),
+  );
 });
 
 test("a read gives a silent replica half of its time, then tries the next one", async (t) => {
   const silent = await fakeHost(t, () => new Promise(() => {}));
-  const good = await fakeHost(t, async () => kvBytes("yes"));
+  const good = await fakeHost(t, async () => encodeKvText("yes"));
   const client = shardClient(t, [silent.address, good.address]);
-  const answer = await client.read(SHARD, kvBytes("q"), { timeoutMs: 2_000 });
+  const answer = await client.read(SHARD, encodeKvText("q"), { timeoutMs: 2_000 });
   assert.equal(Buffer.from(answer ?? []).toString(), "yes");
 });
 
 test("ShardClient: an abort before anything was sent is reported as having no effect", async (t) => {
-  const good = await fakeHost(t, async () => kvBytes("yes"));
+  const good = await fakeHost(t, async () => encodeKvText("yes"));
   const client = shardClient(t, [good.address]);
   const signal = AbortSignal.abort();
   await assert.rejects(client.propose(SHARD, kvPut("a", "1"), { signal }), code("DL_ERR_ABORTED", "rejected"));
   const stop = new AbortController();
   const empty = shardClient(t, []);
-  const waiting = empty.read(SHARD, kvBytes("q"), { signal: stop.signal });
+  const waiting = empty.read(SHARD, encodeKvText("q"), { signal: stop.signal });
   stop.abort();
   await assert.rejects(waiting, code("DL_ERR_ABORTED"));
   assert.equal(good.calls.length, 0);

@@ -12,12 +12,12 @@ import { oneByOne } from "../../test/kit/fake-objects.js";
 import { kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS, insist } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
-import { operationCall } from "../objects/operations.js";
+import { encodeShardOperationCall } from "../objects/operations.js";
 import { BROWSER_TYPE_PREFIX, type ObjectCall } from "../objects/port.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
-import { Connection } from "./hosts/connection.js";
-import { HostLink } from "./hosts/host-link.js";
+import { MonitoredHostConnection } from "./hosts/connection.js";
+import { HostCallSender } from "./hosts/host-link.js";
 import { HostClient, ShardClient } from "./index.js";
 import { KeyspaceClient } from "./objects/connect.js";
 import { SlotMap } from "./shards/slot-map.js";
@@ -124,7 +124,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       assert.equal(await ask(clientOf({ tls: mutualTls }), { ...ME, caller: "bob" }), "bob", "as the HTTP port calls");
     }
     await assert.rejects(answerOf(web, { ...ofPage, name: "add" }), /over HTTP without schemas/);
-    await assert.rejects(answerOf(eve, operationCall(OBJECT_SHARD, "status", undefined)), denied);
+    await assert.rejects(answerOf(eve, encodeShardOperationCall(OBJECT_SHARD, "status", undefined)), denied);
     const keysOf = (client: HostClient) =>
       insist(() => client.listObjects({ shardId: OBJECT_SHARD, type: "room", limit: 1 }, LONG_TIMEOUT, address));
     await assert.rejects(keysOf(eve), { code: "DL_ERR_NOT_AUTHORIZED" });
@@ -137,7 +137,10 @@ describe("a client that is cut off", { concurrency: true }, () => {
     marked.set(FORWARDED_METADATA_KEY, "a host");
     const hostAt = (to: string): HostClient => {
       const access = new Access({ tls: mutualTls });
-      return closing(t, new HostClient(to, access, new HostLink(new Connection(to, access), marked)));
+      return closing(
+        t,
+        new HostClient(to, access, new HostCallSender(new MonitoredHostConnection(to, access), marked)),
+      );
     };
     await assert.rejects(watched(hostAt(address), { ...ME, caller: "ann" }), /ask a host with a replica/);
     await assert.rejects(answerOf(hostAt(world.outsider.apiAddress), ME), /cannot be forwarded again/);

@@ -1,17 +1,17 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
-export { askHost } from "./hosts/ask-host.js";
+export { fetchHostIdentity } from "./hosts/ask-host.js";
 export { SilenceError } from "./hosts/call-stream.js";
-export { Connection } from "./hosts/connection.js";
-export { checkUint, createCallLimit, HostLink } from "./hosts/host-link.js";
+export { MonitoredHostConnection } from "./hosts/connection.js";
+export { checkUint, createCallLimit, HostCallSender } from "./hosts/host-link.js";
 export { HostRanking } from "./hosts/host-ranking.js";
 export { LatestValueBuffer } from "./hosts/newest.js";
 export { canRetryOnAnotherHost, isErrorFromReplica } from "./hosts/retry.js";
-// `ASK_MS` is the timeout of `askHost`, and `RELAY_MS` is added if the request goes through another host.
+// `ASK_MS` is the timeout of `fetchHostIdentity`, and `RELAY_MS` is added if the request goes through another host.
 export {
-  CONNECT_MS as ASK_MS,
+  ANSWER_GRACE_MS,
   DEFAULT_TIMEOUT_MS,
-  GRACE_MS,
   HEALTHY_RESPONSE_MS as RELAY_MS,
-  SILENCE_MS,
+  HOST_CONNECT_TIMEOUT_MS as ASK_MS,
+  HOST_SILENCE_TIMEOUT_MS,
 } from "./hosts/timing.js";

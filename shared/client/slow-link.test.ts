@@ -11,7 +11,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 import { GrpcServerLimiter } from "../access/index.js";
 import { createRealEnv } from "../env/real-env.js";
-import { CALLS, type Handlers, NODE_HOST_SERVICE, serve } from "../wire/index.js";
+import { CALLS_STREAM_METHOD, createGrpcHandlers, type GrpcHandlers, NODE_HOST_SERVICE } from "../wire/index.js";
 import { ShardClient } from "./index.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
@@ -41,7 +41,7 @@ async function startHost(t: TestContext, value: Uint8Array) {
   const streams = new CallStreams({ env, objects } as CallStreamsOptions);
   const { ping, watch, openSession, propose } = NODE_HOST_SERVICE;
   const service = { ping, watch, openSession, propose };
-  const handlers: Handlers<typeof service> = {
+  const handlers: GrpcHandlers<typeof service> = {
     ping: async () => ({}),
     openSession: async ({ shardId }) => ({ shardId, clientId: "1", seriesId: 1 }),
     async propose() {
@@ -54,8 +54,8 @@ async function startHost(t: TestContext, value: Uint8Array) {
     },
   };
   server.addService(
-    { ...service, calls: CALLS },
-    { ...serve(service, handlers, () => {}), calls: (duplex: CallsDuplex) => streams.serve(duplex) },
+    { ...service, calls: CALLS_STREAM_METHOD },
+    { ...createGrpcHandlers(service, handlers, () => {}), calls: (duplex: CallsDuplex) => streams.serve(duplex) },
   );
   const address = await bindServer(server, "127.0.0.1:0", undefined);
   limits.limitConnections(server);

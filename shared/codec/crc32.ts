@@ -6,7 +6,7 @@
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
 /** For inputs of up to this many bytes, the table-based `crc32` is faster than a call to native code. */
-export const SHORT_CRC_BYTES = 64;
+export const TABLE_CRC_BYTES_MAX = 64;
 
 const table: Uint32Array = makeTable();
 
@@ -38,13 +38,13 @@ export function crc32OfRange(bytes: Uint8Array, start: number, end: number): num
 
 /** Like `crc32` for the string's bytes, but without encoding it. Undefined unless the string is ASCII. */
 export function crc32OfAscii(text: string): number | undefined {
-  return crc32OfWords([text]);
+  return crc32OfJoinedAscii([text]);
 }
 
 const SPACE = 0x20;
 
 /** Like `crc32OfAscii` for the words joined by spaces, but without joining them. */
-export function crc32OfWords(words: readonly string[]): number | undefined {
+export function crc32OfJoinedAscii(words: readonly string[]): number | undefined {
   let c = -1;
   for (let at = 0; at < words.length; at++) {
     const word = words[at] as string;

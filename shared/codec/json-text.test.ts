@@ -3,20 +3,20 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "./bytes.js";
-import { escapeJson, parseJson } from "./json-text.js";
+import { escapeJsonForDisplay, parseJsonStrictly } from "./json-text.js";
 
 const SEEDED = { seed: 1, numRuns: 2000 };
-const parse = (text: string): unknown => parseJson(text, 50);
+const parse = (text: string): unknown => parseJsonStrictly(text, 50);
 const json = fc.json({ stringUnit: "binary", maxDepth: 4 });
 
 test("valid JSON is read as JSON.parse reads it, also after escaping", () => {
   const property = fc.property(json, fc.constantFrom("", "\t", "\r\n "), (text, indent) => {
     const value = JSON.parse(text);
-    assert.deepEqual(parse(escapeJson(JSON.stringify(value, undefined, indent))), value);
+    assert.deepEqual(parse(escapeJsonForDisplay(JSON.stringify(value, undefined, indent))), value);
   });
   fc.assert(property, SEEDED);
   assert.deepEqual(Object.keys(Object(parse('{"__proto__":{"a":1}}'))), ["__proto__"]);
-  assert.equal(escapeJson('"\u009b2J\u0085\u2028\u202eü👩‍👧"'), '"\\u009b2J\\u0085\\u2028\\u202eü👩‍👧"');
+  assert.equal(escapeJsonForDisplay('"\u009b2J\u0085\u2028\u202eü👩‍👧"'), '"\\u009b2J\\u0085\\u2028\\u202eü👩‍👧"');
 });
 
 test("damaged JSON is read as JSON.parse reads it, or rejected with its line and column", () => {
@@ -85,7 +85,7 @@ test("no string hides a duplicate name, a rounded number or deep nesting", () =>
   const property = fc.property(tricky, json, (name, value) => {
     assert.throws(() => parse(`[${name},{${name}:${value},${name}:${name}}]`), /occurs twice/);
     assert.throws(() => parse(`[${name},-9007199254740993,${name}]`), /would become/);
-    assert.throws(() => parseJson(`[${name},[[${name}]]]`, 2), /nested too deeply/);
+    assert.throws(() => parseJsonStrictly(`[${name},[[${name}]]]`, 2), /nested too deeply/);
   });
   fc.assert(property, { ...SEEDED, numRuns: 300 });
 });

@@ -20,7 +20,7 @@ const BACKSLASH = 0x5c;
  * Like `JSON.parse`, but rejects input that `JSON.parse` would silently alter: a duplicate name in an object, or a
  * number that would be rounded. Throws a MalformedError that gives the position in the text.
  */
-export function parseJson(text: string, depthMax: number): unknown {
+export function parseJsonStrictly(text: string, depthMax: number): unknown {
   const names = countNames(text, depthMax);
   if (names !== undefined) {
     try {
@@ -80,7 +80,7 @@ function countProperties(value: unknown): number {
  * the characters that control a terminal, end a line for some readers, or reverse the writing direction. The JSON keeps
  * its meaning.
  */
-export function escapeJson(json: string): string {
+export function escapeJsonForDisplay(json: string): string {
   return json.replace(
     /[\u007f-\u009f\u2028-\u202e\u2066-\u2069]/g,
     (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,

@@ -63,7 +63,7 @@ const ABOUT_ARGUMENTS =
  * Derives the error's `reason` from the text of a stored answer of the kind `WrongArguments`. Any version may have
  * stored that text.
  */
-export function fieldsOfWrongArguments(text: string): ErrorFields {
+export function wrongArgumentsErrorFields(text: string): ErrorFields {
   const match = ABOUT_ARGUMENTS.exec(text);
   return match === null || match[1] !== undefined ? {} : { reason: "schemaMismatch" };
 }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
 import { OpError } from "../errors.js";
-import { durationText, parseDuration } from "../text/duration.js";
+import { exactDurationText, parseDuration } from "../text/duration.js";
 import { newDeploymentId } from "../types/ids.js";
 import { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 import { initFileText } from "./init-file.js";
@@ -237,7 +237,7 @@ test("deployment ids are safe integers from 1", () => {
 });
 
 test("any duration survives formatting and parsing", () => {
-  fc.assert(fc.property(fc.nat(10 ** 9), (ms) => assert.equal(parseDuration(durationText(ms)), ms)));
+  fc.assert(fc.property(fc.nat(10 ** 9), (ms) => assert.equal(parseDuration(exactDurationText(ms)), ms)));
   assert.deepEqual([parseDuration("1.5s"), parseDuration("5"), parseDuration("5 x")], [1500, undefined, undefined]);
   for (const [text, ms] of Object.entries({
     "5 s": 5e3,

@@ -1,13 +1,13 @@
 /** Derives addresses from a loaded configuration, and formats it for `config print`. */
 
 import { hostPortText } from "../input/host-port.js";
-import { durationText } from "../text/duration.js";
+import { exactDurationText } from "../text/duration.js";
 import type { LoadedConfig } from "./load.js";
-import { type Configs, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
-import { formatMaskedValue, SECRETS } from "./secrets.js";
+import { type ConfigByProcessKind, PORT_OFFSETS, type ProcessKind, settingsOf } from "./schema.js";
+import { formatMaskedValue, SECRET_SETTINGS } from "./secrets.js";
 
 /** The `host:port` of a process's Raft port, gRPC API and HTTP port. */
-export interface Addresses {
+export interface ProcessAddresses {
   readonly raftAddress: string;
   /** Undefined if the port is not opened. */
   readonly apiAddress: string | undefined;
@@ -15,7 +15,7 @@ export interface Addresses {
 }
 
 /** Returns the addresses that others connect to. Explicit addresses take precedence over `host` and `ports`. */
-export function addressesOf(config: Configs[ProcessKind]): Addresses {
+export function addressesOf(config: ConfigByProcessKind[ProcessKind]): ProcessAddresses {
   const { host, ports } = config;
   const at = (offset: number) =>
     ports === undefined ? undefined : hostPortText(host, ports === 0 ? 0 : ports + offset);
@@ -27,7 +27,7 @@ export function addressesOf(config: Configs[ProcessKind]): Addresses {
 }
 
 /** Returns the addresses to listen on. `listenHost` replaces `host`, except in explicit addresses. */
-export function listenAddressesOf(config: Configs[ProcessKind]): Omit<Addresses, "raftAddress"> {
+export function listenAddressesOf(config: ConfigByProcessKind[ProcessKind]): Omit<ProcessAddresses, "raftAddress"> {
   return addressesOf({ ...config, host: config.listenHost ?? config.host });
 }
 
@@ -57,6 +57,6 @@ const DURATIONS: ReadonlySet<string> = new Set([
 
 function shown(key: string, value: unknown): string {
   if (key === "removeDownAfter" && value === 0) return "off";
-  if (DURATIONS.has(key) && typeof value === "number") return durationText(value);
-  return typeof value === "string" && !SECRETS.has(key) ? value : formatMaskedValue(key, value);
+  if (DURATIONS.has(key) && typeof value === "number") return exactDurationText(value);
+  return typeof value === "string" && !SECRET_SETTINGS.has(key) ? value : formatMaskedValue(key, value);
 }

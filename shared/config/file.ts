@@ -17,7 +17,7 @@ export interface ConfigFile {
 }
 
 /** The value of one top-level key of the configuration file, and the line of that key. */
-export interface FileEntry {
+export interface ConfigFileEntry {
   /** A string, or lists and maps of strings. Undefined for a key without a value. */
   readonly value: unknown;
   readonly line: number;
@@ -42,7 +42,7 @@ const EMPTY: ReadonlySet<string> = new Set(["", "~", "null", "Null", "NULL"]);
  * the number of the invalid line. The caller passes in the YAML parser, so that the parser is loaded only if there is a
  * file.
  */
-export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<string, FileEntry> {
+export function parseConfigEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<string, ConfigFileEntry> {
   const lineCounter = new yaml.LineCounter();
   const refuse = (offset: number, what: string): never => {
     const { line, col } = lineCounter.linePos(offset);

@@ -5,7 +5,7 @@
 import { stringify } from "yaml";
 
 /** The settings that `drumline init` writes to drumline.yaml. */
-export interface InitFile {
+export interface InitFileSettings {
   readonly deploymentId: number;
   readonly masters: readonly string[];
   readonly nats: readonly string[];
@@ -13,7 +13,7 @@ export interface InitFile {
 }
 
 /** Returns the text of the `drumline.yaml` that `drumline init` creates. */
-export function initFileText(init: InitFile): string {
+export function initFileText(init: InitFileSettings): string {
   const header =
     "# One Drumline deployment. Give every master and NodeHost this file; never make a second one for it.\n";
   return header + stringify(init);

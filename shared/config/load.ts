@@ -7,9 +7,16 @@ import * as yaml from "yaml";
 import { OpError } from "../errors.js";
 import { parseHostPort } from "../input/host-port.js";
 import { closestSpelling } from "../input/nearest.js";
-import { type ConfigFile, readEntries } from "./file.js";
+import { type ConfigFile, parseConfigEntries } from "./file.js";
 import { findPasteMistake } from "./pasted-text.js";
-import { type Configs, NON_EMPTY_SETTINGS, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
+import {
+  type ConfigByProcessKind,
+  NON_EMPTY_SETTINGS,
+  PORT_OFFSETS,
+  type ProcessKind,
+  SCHEMAS,
+  settingsOf,
+} from "./schema.js";
 import { formatMaskedValue } from "./secrets.js";
 import { controlTimingProblems, deriveControlTiming } from "./timing.js";
 import { tlsFilesIn } from "./tls-directory.js";
@@ -26,7 +33,7 @@ export interface ConfigSources {
 /** The validated settings of a process, with the origin of each value. */
 export interface LoadedConfig<Kind extends ProcessKind> {
   readonly kind: Kind;
-  readonly values: Configs[Kind];
+  readonly values: ConfigByProcessKind[Kind];
   /** Origin of each value: "--wal-dir", "DRUMLINE_WAL_DIR", the path of the file, or "default". */
   readonly origins: Readonly<Record<string, string>>;
   /** One line for each setting that has no effect, or whose effect is probably not the intended one. */
@@ -79,11 +86,11 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     throw new ConfigError(problems, missing);
   }
   const warnings = [...configWarnings(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
-  return { kind, values: parsed.data as Configs[Kind], origins, warnings };
+  return { kind, values: parsed.data as ConfigByProcessKind[Kind], origins, warnings };
 }
 
 /** Sets each of `tlsCa`, `tlsCert` and `tlsKey` to its file in `tlsDir`, unless that setting was given explicitly. */
-function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, string>): void {
+function addTlsFiles(config: ConfigByProcessKind[ProcessKind], origins: Record<string, string>): void {
   const missing = (["tlsCa", "tlsCert", "tlsKey"] as const).filter((key) => config[key] === undefined);
   if (config.tlsDir === undefined || missing.length === 0) return;
   const files = tlsFilesIn(config.tlsDir, parseHostPort(config.raftAddress ?? "")?.host ?? config.host);
@@ -155,7 +162,7 @@ function fileLayer(file: ConfigFile | undefined, problems: string[]): Layer {
   const layer = new Map<string, Entry>();
   if (file === undefined) return layer;
   const keys = allSettings().map(({ key }) => key);
-  for (const [key, { value, line }] of readEntries(yaml, file)) {
+  for (const [key, { value, line }] of parseConfigEntries(yaml, file)) {
     const place = `${file.path}, line ${line}`;
     if (!keys.includes(key)) problems.push(`${key} in ${place} is not a setting${suggestion(key, keys)}`);
     else if (value !== undefined) layer.set(key, { value, origin: file.path, place });
@@ -179,12 +186,12 @@ function describeProblem(key: string, found: Entry | undefined, message: string)
   return `${key} is ${formatMaskedValue(key, found.value)} (from ${found.place ?? found.origin}), ${message}`;
 }
 
-function lacksPorts({ ports, raftAddress }: Configs[ProcessKind]): boolean {
+function lacksPorts({ ports, raftAddress }: ConfigByProcessKind[ProcessKind]): boolean {
   return ports === undefined && raftAddress === undefined;
 }
 
 /** Checks rules that involve several settings. */
-function mismatches(c: Configs[ProcessKind]): string[] {
+function mismatches(c: ConfigByProcessKind[ProcessKind]): string[] {
   const problems = controlTimingProblems(deriveControlTiming(c.downAfter));
   if (c.electionTicks < 2 * c.heartbeatTicks) problems.push("electionTicks must be at least twice heartbeatTicks");
   const tls = [c.tlsCert, c.tlsKey, c.tlsCa].filter((value) => value !== undefined);
@@ -211,7 +218,7 @@ function mismatches(c: Configs[ProcessKind]): string[] {
  * Checks the settings for running several hosts (`instances`) on one machine. All these hosts share the settings, so no
  * setting may be specific to a single host.
  */
-function instanceMismatches(c: Configs["nodehost"]): string[] {
+function instanceMismatches(c: ConfigByProcessKind["nodehost"]): string[] {
   const problems: string[] = [];
   const { instances, ports, httpAddress } = c;
   for (const key of ["raftAddress", "apiAddress"] as const) {

@@ -7,25 +7,25 @@ import { LIMITS } from "../limits.js";
 import { isUuid } from "../types/ids.js";
 import { DOWN_AFTER_MAX_MS, DOWN_AFTER_MIN_MS } from "./timing.js";
 import {
-  address,
-  bandwidth,
+  addressSetting,
+  bandwidthSetting,
   booleanSetting,
-  countOrAuto,
-  cronExpression,
-  duration,
-  durationOrOff,
+  countOrAutoSetting,
+  cronSetting,
+  durationOrOffSetting,
+  durationSetting,
   enumSetting,
-  hostName,
-  hostNameList,
-  integer,
-  labels,
-  listOf,
-  masterList,
-  natsServers,
-  originList,
-  secret,
-  subject,
-  text,
+  hostNameListSetting,
+  hostNameSetting,
+  integerSetting,
+  labelsSetting,
+  listSetting,
+  masterListSetting,
+  natsServersSetting,
+  natsSubjectSetting,
+  originListSetting,
+  secretSetting,
+  textSetting,
 } from "./values.js";
 
 /** The kinds of process that have settings. "serve" runs a master and a host. */
@@ -40,32 +40,36 @@ export const PORT_OFFSETS = { raft: 0, api: 1, http: 2 } as const;
 /** Upper limit of the setting `instances`. It is higher than the number of cores of any machine. */
 const INSTANCES_MAX = 256;
 
-const file = (what: string) => text(`expected the path of ${what}`).optional();
-const listenAddress = address.optional();
+const file = (what: string) => textSetting(`expected the path of ${what}`).optional();
+const listenAddress = addressSetting.optional();
 
 const common = {
-  masters: masterList.optional().describe("host:port of each master's Raft port; a bare port means this machine"),
-  nats: natsServers.default(["nats://127.0.0.1:4222"]).describe("NATS servers"),
-  natsUser: text("expected a user name").optional().describe("NATS user"),
-  natsPassword: secret("expected a password")
+  masters: masterListSetting
+    .optional()
+    .describe("host:port of each master's Raft port; a bare port means this machine"),
+  nats: natsServersSetting.default(["nats://127.0.0.1:4222"]).describe("NATS servers"),
+  natsUser: textSetting("expected a user name").optional().describe("NATS user"),
+  natsPassword: secretSetting("expected a password")
     .optional()
     .describe("NATS password; as a flag it shows in the process list"),
-  natsToken: secret("expected a token").optional().describe("NATS token; as a flag it shows in the process list"),
+  natsToken: secretSetting("expected a token")
+    .optional()
+    .describe("NATS token; as a flag it shows in the process list"),
   natsCreds: file("a creds file").describe("NATS creds file, read again for each connection"),
   natsNkey: file("an nkey seed file").describe("NATS nkey seed file"),
   natsCa: file("a PEM file").describe("CA certificate of the NATS servers; enables TLS"),
-  natsInboxPrefix: subject
+  natsInboxPrefix: natsSubjectSetting
     .default("_INBOX")
     .describe("prefix of the NATS reply subjects; _INBOX.NAME keeps replies private from other NATS users"),
   natsTlsFirst: booleanSetting
     .default(false)
     .describe("whether the NATS servers expect TLS from the first byte (handshake_first)"),
-  data: text("expected a directory").describe("data directory of this process; never share or copy it"),
-  walDir: text("expected a directory")
+  data: textSetting("expected a directory").describe("data directory of this process; never share or copy it"),
+  walDir: textSetting("expected a directory")
     .optional()
     .describe("directory of the write-ahead log, to put it on a separate disk"),
-  host: hostName.default("127.0.0.1").describe("name or address of this machine"),
-  ports: integer(0, 65_533)
+  host: hostNameSetting.default("127.0.0.1").describe("name or address of this machine"),
+  ports: integerSetting(0, 65_533)
     .optional()
     .describe("base port: Raft uses this port, the gRPC API port + 1, and HTTP port + 2; 0 = any free ports"),
   raftAddress: listenAddress.describe("host:port of the Raft port, instead of host and ports"),
@@ -73,10 +77,10 @@ const common = {
   httpAddress: listenAddress.describe(
     "host:port for health checks, metrics and a master's dashboard, instead of host and ports",
   ),
-  listenHost: hostName
+  listenHost: hostNameSetting
     .optional()
     .describe("address to bind all ports to, if it differs from host; :: = all IPv4 and IPv6 addresses"),
-  tlsDir: text("expected a directory")
+  tlsDir: textSetting("expected a directory")
     .optional()
     .describe(
       "directory created by `drumline certificates`, or this machine's subdirectory; sets tlsCa, tlsCert and tlsKey",
@@ -95,24 +99,26 @@ const common = {
   tokenFile: file("a file of tokens").describe(
     "file of tokens for calling the gRPC API without a certificate; needs TLS",
   ),
-  downAfter: duration(DOWN_AFTER_MIN_MS, DOWN_AFTER_MAX_MS)
+  downAfter: durationSetting(DOWN_AFTER_MIN_MS, DOWN_AFTER_MAX_MS)
     .prefault("5m")
     .describe(
       "how long a host may be unresponsive before its replicas are replaced; the other failure detection timeouts derive from it",
     ),
-  rttMs: integer(1, 60_000).default(50).describe("length of a tick in milliseconds: about a round trip between hosts"),
-  electionTicks: integer(2, 10_000).default(10).describe("ticks without a leader before an election"),
-  heartbeatTicks: integer(1, 1_000).default(1).describe("ticks between heartbeats"),
-  snapshotEntries: integer(0, 2 ** 40)
+  rttMs: integerSetting(1, 60_000)
+    .default(50)
+    .describe("length of a tick in milliseconds: about a round trip between hosts"),
+  electionTicks: integerSetting(2, 10_000).default(10).describe("ticks without a leader before an election"),
+  heartbeatTicks: integerSetting(1, 1_000).default(1).describe("ticks between heartbeats"),
+  snapshotEntries: integerSetting(0, 2 ** 40)
     .default(10_000)
     .describe("applied entries between automatic snapshots; 0 = off"),
-  compactionOverhead: integer(0, 2 ** 40)
+  compactionOverhead: integerSetting(0, 2 ** 40)
     .default(1_000)
     .describe("log entries to keep after taking a snapshot, so that slow followers can catch up"),
-  dataCheckInterval: durationOrOff(LIMITS.dataCheckIntervalMsMin, 365 * 86_400_000)
+  dataCheckInterval: durationOrOffSetting(LIMITS.dataCheckIntervalMsMin, 365 * 86_400_000)
     .prefault("7d")
     .describe("interval between background checksum verifications of the stored data; `off` disables them"),
-  shutdownTimeout: duration(0, 3_600_000)
+  shutdownTimeout: durationSetting(0, 3_600_000)
     .prefault("15s")
     .describe("time allowed for a graceful shutdown after SIGTERM"),
   logLevel: enumSetting("expected debug, info, warn or error", ["debug", "info", "warn", "error"])
@@ -120,15 +126,15 @@ const common = {
     .describe("minimum level of log messages"),
 };
 
-const deploymentId = integer(1, Number.MAX_SAFE_INTEGER);
+const deploymentId = integerSetting(1, Number.MAX_SAFE_INTEGER);
 
 const master = {
   deploymentId: deploymentId.describe("deployment id, generated by `drumline init`"),
   ...common,
-  spareMasters: masterList
+  spareMasters: masterListSetting
     .optional()
     .describe("host:port of spare masters, which replace lost ones automatically; start them like the others"),
-  removeDownAfter: durationOrOff(DOWN_AFTER_MIN_MS, 365 * 86_400_000)
+  removeDownAfter: durationOrOffSetting(DOWN_AFTER_MIN_MS, 365 * 86_400_000)
     .prefault("off")
     .describe(
       "permanently remove a host that has been down without replicas for this long; not for persistent volumes",
@@ -136,65 +142,69 @@ const master = {
   planner: file("a module").describe(
     "custom planner module, whose `plan` function places the shards that have the rule balance=planner",
   ),
-  backupDir: text("expected an absolute path")
+  backupDir: textSetting("expected an absolute path")
     .refine((path) => path.startsWith("/"), { error: "expected an absolute path" })
     .optional()
     .describe("where the leading master collects backups; hosts need no access to it"),
-  backupSchedule: cronExpression
+  backupSchedule: cronSetting
     .default("0 3 * * *")
     .describe("schedule of automatic backups to backupDir, as a cron expression in local time"),
-  backupKeep: integer(1, 10_000).default(7).describe("number of backups to keep"),
-  scrubSchedule: cronExpression
+  backupKeep: integerSetting(1, 10_000).default(7).describe("number of backups to keep"),
+  scrubSchedule: cronSetting
     .optional()
     .describe(
       "schedule of scrubs, which replace replicas that differ from the majority, as a cron expression in local time",
     ),
-  balanceWindow: cronExpression
+  balanceWindow: cronSetting
     .optional()
     .describe(
       "start of the window in which replicas and leaders may be moved for balancing: cron expression in local time",
     ),
-  balanceWindowLength: duration(60_000, 604_800_000).prefault("4h").describe("length of a balancing window"),
+  balanceWindowLength: durationSetting(60_000, 604_800_000).prefault("4h").describe("length of a balancing window"),
 };
 
 const nodehost = {
   deploymentId: deploymentId.optional().describe("deployment id; fetched from the masters at the first start"),
   ...common,
-  hostId: text("expected a UUID")
+  hostId: textSetting("expected a UUID")
     .toLowerCase()
     .refine(isUuid, { error: "expected a UUID" })
     .optional()
     .describe("identity of this host; generated at the first start"),
-  instances: countOrAuto(INSTANCES_MAX)
+  instances: countOrAutoSetting(INSTANCES_MAX)
     .default(1)
     .describe(
       "number of host processes to run; auto = one per core, minus one with three or more cores, and at most one per 512 MiB",
     ),
-  labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
-  objectsPort: integer(0, 65_535)
+  labels: labelsSetting.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
+  objectsPort: integerSetting(0, 65_535)
     .optional()
     .describe("port for calling objects with JSON over HTTP; 0 = any free port"),
-  objectsHosts: hostNameList.optional().describe("additional host names to accept on objectsPort, such as a proxy's"),
-  objectsOrigins: originList
+  objectsHosts: hostNameListSetting
+    .optional()
+    .describe("additional host names to accept on objectsPort, such as a proxy's"),
+  objectsOrigins: originListSetting
     .optional()
     .describe("browser origins that may call objectsPort, such as https://shop.example"),
   objectsShowKeys: booleanSetting
     .default(false)
     .describe("whether the dashboard, which has no login, shows the keys of this host's busiest objects"),
-  objectsEffects: integer(1, 1_000_000).default(1024).describe("maximum number of concurrent effects on the host"),
-  objectsEffectsEach: integer(1, 1_000_000)
+  objectsEffects: integerSetting(1, 1_000_000)
+    .default(1024)
+    .describe("maximum number of concurrent effects on the host"),
+  objectsEffectsEach: integerSetting(1, 1_000_000)
     .default(256)
     .describe("maximum concurrent effects with the same type and name; one object may use an eighth of them"),
-  region: text("expected a name").optional().describe("region that the host reports"),
-  snapshotBandwidth: bandwidth
+  region: textSetting("expected a name").optional().describe("region that the host reports"),
+  snapshotBandwidth: bandwidthSetting
     .prefault("50MB")
     .describe(
       "snapshot bandwidth in bytes per second, in each direction; 0 = no limit; `scheduler limits` overrides it",
     ),
-  apps: listOf("expected names or paths of app modules")
+  apps: listSetting("expected names or paths of app modules")
     .default([...DEFAULT_APPS])
     .describe("app modules to load"),
-  sessionTimeout: duration(LIMITS.sessionTimeoutMsMin, LIMITS.sessionTimeoutMsMax)
+  sessionTimeout: durationSetting(LIMITS.sessionTimeoutMsMin, LIMITS.sessionTimeoutMsMax)
     .optional()
     .describe("idle time after which client sessions are closed (default: never); use the same value on all hosts"),
 };
@@ -204,7 +214,7 @@ const serve = {
   ...master,
   ...nodehost,
   data: common.data.describe("directory for all data of this machine; never share it"),
-  ports: integer(0, 65_533)
+  ports: integerSetting(0, 65_533)
     .default(7500)
     .describe(
       "base port: the gRPC API uses port + 1, HTTP port + 2, and a single process's admin API port + 3; 0 = any free ports",
@@ -222,7 +232,7 @@ export type MasterConfig = z.infer<typeof SCHEMAS.master>;
 export type NodeHostConfig = z.infer<typeof SCHEMAS.nodehost>;
 export type ServeConfig = z.infer<typeof SCHEMAS.serve>;
 /** Maps each kind of process to the type of its settings. */
-export interface Configs {
+export interface ConfigByProcessKind {
   readonly master: MasterConfig;
   readonly nodehost: NodeHostConfig;
   readonly serve: ServeConfig;

@@ -1,11 +1,11 @@
 /** Masks secrets in settings, for error messages and `config print`. */
 
 /** Settings that are always shown as `***`. */
-export const SECRETS: ReadonlySet<string> = new Set(["natsPassword", "natsToken"]);
+export const SECRET_SETTINGS: ReadonlySet<string> = new Set(["natsPassword", "natsToken"]);
 
 /** Returns the value as JSON, without passwords. */
 export function formatMaskedValue(key: string, value: unknown): string {
-  if (SECRETS.has(key)) return "***";
+  if (SECRET_SETTINGS.has(key)) return "***";
   return JSON.stringify(key === "nats" ? withoutUser(value) : value) ?? String(value);
 }
 

@@ -9,7 +9,7 @@ import { errorText, OpError } from "../errors.js";
 
 const CERTIFICATE = "tls.crt";
 /** Name of the certificate that CLI commands use. */
-export const ADMIN_CERTIFICATE = "admin";
+export const ADMIN_CERTIFICATE_NAME = "admin";
 
 /** The settings that `tlsDir` fills in. */
 export interface TlsFiles {
@@ -26,7 +26,7 @@ export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
   const names = namesIn(directory);
   if (names.includes(CERTIFICATE)) return filesIn(directory);
   const owners = names.filter((name) => holdsCertificate(join(directory, name)));
-  const wanted = machine ?? (owners.length === 1 ? owners[0] : undefined) ?? ADMIN_CERTIFICATE;
+  const wanted = machine ?? (owners.length === 1 ? owners[0] : undefined) ?? ADMIN_CERTIFICATE_NAME;
   const found = owners.find((name) => name.toLowerCase() === wanted.toLowerCase());
   if (found !== undefined) return filesIn(join(directory, found));
   const has = owners.length === 0 ? "" : `, only for ${owners.sort().join(", ")}`;

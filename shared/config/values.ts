@@ -5,10 +5,10 @@
 import { isIPv6 } from "node:net";
 import { z } from "zod";
 import { BANDWIDTH_FORM, parseBandwidth } from "../input/bandwidth.js";
-import { parseHostPort, parseMasterList, splitList } from "../input/host-port.js";
-import { textProblem } from "../input/input-text.js";
+import { parseHostPort, parseMasterList, splitCommaList } from "../input/host-port.js";
+import { settingTextProblem } from "../input/input-text.js";
 import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../input/origins.js";
-import { durationText, parseDuration } from "../text/duration.js";
+import { exactDurationText, parseDuration } from "../text/duration.js";
 
 /**
  * Creates a zod schema from the function `read`. That function returns either the parsed value, or a `Refused` object
@@ -33,12 +33,12 @@ class Refused {
 const trimmed = (value: unknown): unknown => (typeof value === "string" ? value.trim() : value);
 
 /** Returns the schema of a setting that is a duration within limits, such as "5s". It parses to milliseconds. */
-export function duration(minMs: number, maxMs: number) {
+export function durationSetting(minMs: number, maxMs: number) {
   return form(durationReader(minMs, maxMs, ""));
 }
 
-/** Like `duration`, but the schema also accepts `off`, which gives 0. */
-export function durationOrOff(minMs: number, maxMs: number) {
+/** Like `durationSetting`, but the schema also accepts `off`, which gives 0. */
+export function durationOrOffSetting(minMs: number, maxMs: number) {
   const read = durationReader(minMs, maxMs, ", or off");
   return form((value) => (value === "off" ? 0 : read(value)));
 }
@@ -46,7 +46,7 @@ export function durationOrOff(minMs: number, maxMs: number) {
 function durationReader(minMs: number, maxMs: number, orElse: string): (value: unknown) => number | Refused {
   const fits = (ms: number | undefined): ms is number => ms !== undefined && ms >= minMs && ms <= maxMs;
   const examples = ["500ms", "5s", "5m", "5h"].filter((example) => fits(parseDuration(example))).slice(0, 2);
-  const range = `from ${durationText(minMs)} to ${durationText(maxMs)}`;
+  const range = `from ${exactDurationText(minMs)} to ${exactDurationText(maxMs)}`;
   const expected = `expected a duration ${range}, such as ${examples.join(" or ")}${orElse}`;
   return (value) => {
     const ms = typeof value === "string" ? parseDuration(value) : undefined;
@@ -58,7 +58,7 @@ function durationReader(minMs: number, maxMs: number, orElse: string): (value: u
  * Returns the schema of a setting that is an integer written in digits. The schema also accepts 7500.0 from
  * spreadsheets. It rejects 7.5E+3, which may have been rounded.
  */
-export function integer(min: number, max: number) {
+export function integerSetting(min: number, max: number) {
   const error = `expected an integer from ${min} to ${max}`;
   return z.preprocess(
     (value) => (typeof value === "string" && /^\s*\d+(\.0+)?\s*$/.test(value) ? Number(value) : value),
@@ -67,14 +67,14 @@ export function integer(min: number, max: number) {
 }
 
 /** The schema of a bandwidth setting, in bytes per second; 0 = no limit. */
-export const bandwidth = form((value) => {
+export const bandwidthSetting = form((value) => {
   const typed = String(value).trim();
   return typed === "0" ? 0 : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORM}`));
 });
 
 /** Returns the schema of a setting that is a count of at least 1, or "auto". */
-export function countOrAuto(max: number) {
-  const count = integer(1, max);
+export function countOrAutoSetting(max: number) {
+  const count = integerSetting(1, max);
   return form((value) => {
     if (String(value).trim().toLowerCase() === "auto") return "auto";
     const parsed = count.safeParse(value);
@@ -83,7 +83,7 @@ export function countOrAuto(max: number) {
 }
 
 /** The schema of a setting that is a NATS subject to which one can publish. */
-export const subject = form((value) => {
+export const natsSubjectSetting = form((value) => {
   const typed = String(value).trim();
   const isValid = typed.length <= 200 && /^[\w-]+(\.[\w-]+)*$/.test(typed);
   return isValid ? typed : new Refused("expected letters, digits, _ and - between dots, such as _INBOX.host1");
@@ -103,12 +103,12 @@ export const booleanSetting = form((value) => {
  * Returns the schema of a setting that is a name or path. The value is used exactly as given. Likely mistakes, such as
  * invisible characters or quotes, are refused.
  */
-export function text(expected: string) {
+export function textSetting(expected: string) {
   return z
     .string({ error: expected })
     .min(1, { error: expected })
     .superRefine((value, context) => {
-      const problem = textProblem(value);
+      const problem = settingTextProblem(value);
       if (problem !== undefined) context.addIssue({ code: "custom", message: problem });
     });
 }
@@ -117,7 +117,7 @@ export function text(expected: string) {
  * Returns the schema of a setting that is a password or token. All characters are allowed except line breaks. A line
  * break is refused as a leftover from reading the secret from a file.
  */
-export function secret(expected: string) {
+export function secretSetting(expected: string) {
   return z
     .string({ error: expected })
     .min(1, { error: expected })
@@ -133,43 +133,44 @@ export function enumSetting<const Word extends string>(expected: string, words: 
 }
 
 /** The schema of a setting that is a host name or address, without port. IPv6 addresses may have brackets. */
-export const hostName = form((value) => {
+export const hostNameSetting = form((value) => {
   const given = typeof value === "string" ? value.trim().replace(/^\[(.*)\]$/, "$1") : "";
-  const isName = /^[^\s:/@[\]]{1,253}$/.test(given) && textProblem(given) === undefined;
+  const isName = /^[^\s:/@[\]]{1,253}$/.test(given) && settingTextProblem(given) === undefined;
   return isName || isIPv6(given) ? given : new Refused("expected a host name or address, without port");
 });
 
 const ADDRESS_EXPECTED = "expected host:port";
 
 /** The schema of a setting that is an address as host:port. */
-export const address = form((value) => {
+export const addressSetting = form((value) => {
   const given = trimmed(value);
-  const isOne = typeof given === "string" && parseHostPort(given) !== undefined && textProblem(given) === undefined;
+  const isOne =
+    typeof given === "string" && parseHostPort(given) !== undefined && settingTextProblem(given) === undefined;
   return isOne ? given : new Refused(ADDRESS_EXPECTED);
 });
 
 /** Returns the schema of a list setting, which may be given as a comma-separated string or as a list. */
-export function listOf(expected: string) {
+export function listSetting(expected: string) {
   return z.preprocess(
-    (value) => (typeof value === "string" ? splitList(value) : Array.isArray(value) ? value.map(trimmed) : value),
-    z.array(text(expected), { error: expected }),
+    (value) => (typeof value === "string" ? splitCommaList(value) : Array.isArray(value) ? value.map(trimmed) : value),
+    z.array(textSetting(expected), { error: expected }),
   );
 }
 
 function listWith(parse: (item: string) => string | undefined, itemForm: string) {
   const error = `expected ${itemForm}, or a list of them`;
-  return listOf(error).refine((items) => items.every((item) => parse(item) !== undefined), { error });
+  return listSetting(error).refine((items) => items.every((item) => parse(item) !== undefined), { error });
 }
 
 /** The schema of a setting that lists browser origins. */
-export const originList = listWith(parseOrigin, ORIGIN_FORM);
+export const originListSetting = listWith(parseOrigin, ORIGIN_FORM);
 /** The schema of a setting that lists host names. */
-export const hostNameList = listWith(parseHostName, HOST_NAME_FORM);
+export const hostNameListSetting = listWith(parseHostName, HOST_NAME_FORM);
 
 /** The schema of a setting that lists the addresses of the masters as host:port. A bare port means this machine. */
-export const masterList = form((value) => {
+export const masterListSetting = form((value) => {
   const addresses = parseMasterList(value);
-  const hasProblem = addresses?.some((item) => textProblem(item) !== undefined) ?? true;
+  const hasProblem = addresses?.some((item) => settingTextProblem(item) !== undefined) ?? true;
   return addresses === undefined || hasProblem ? new Refused("expected host:port, or a list of them") : [...addresses];
 });
 
@@ -177,8 +178,8 @@ const NATS_EXPECTED =
   'expected nats://host:port, or a list of them; in a user name or password "/" is %2F, "," is %2C and "@" is %40';
 
 /** The schema of a setting that lists the servers of one NATS cluster. The default URL scheme is `nats://`. */
-export const natsServers = form((value) => {
-  const items = typeof value === "string" ? splitList(value) : value;
+export const natsServersSetting = form((value) => {
+  const items = typeof value === "string" ? splitCommaList(value) : value;
   if (!Array.isArray(items) || items.length === 0) return new Refused(NATS_EXPECTED);
   const servers = items.map(natsServer);
   return servers.every((server) => server !== undefined) ? servers : new Refused(NATS_EXPECTED);
@@ -197,15 +198,15 @@ const LABELS_EXPECTED = "expected key=value pairs with keys of letters, digits a
 const LABEL_KEY = /^[A-Za-z0-9._/-]{1,128}$/;
 
 /** The schema of a host's labels: a string such as "zone=a,machine=m1", a list of such pairs, or a map. */
-export const labels = form((value) => {
-  const given = typeof value === "string" ? splitList(value) : value;
+export const labelsSetting = form((value) => {
+  const given = typeof value === "string" ? splitCommaList(value) : value;
   if (typeof given !== "object" || given === null) return new Refused(LABELS_EXPECTED);
   const pairs = Array.isArray(given) ? given.map(splitPair) : Object.entries(given);
   const found = new Map<string, string>();
   for (const [key, label] of pairs) {
     if (!LABEL_KEY.test(key) || typeof label !== "string" || label.includes(";")) return new Refused(LABELS_EXPECTED);
     if (found.has(key)) return new Refused(`${key} occurs twice`);
-    const problem = textProblem(label);
+    const problem = settingTextProblem(label);
     if (problem !== undefined) return new Refused(`of ${key}: ${problem}`);
     found.set(key, label);
   }
@@ -224,7 +225,7 @@ const CRON_EXPECTED = "expected a cron expression such as 0 3 * * * (minute hour
  * The schema of a cron expression: five or six fields, or a name such as @daily. Only checks the form; the masters
  * check the meaning.
  */
-export const cronExpression = form((value) => {
+export const cronSetting = form((value) => {
   const fields = String(value).trim().split(/\s+/);
   const isOne = fields.length === 5 || fields.length === 6 || /^@[a-z]+$/.test(fields[0] ?? "");
   return isOne ? fields.join(" ") : new Refused(CRON_EXPECTED);

@@ -5,8 +5,8 @@
  * restart with that setting, and find its data in the same place.
  */
 import { parseHostPort } from "../input/host-port.js";
-import { type Configs, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
-import { SECRETS } from "./secrets.js";
+import { type ConfigByProcessKind, type ProcessKind, settingsOf, UNUSED_SETTINGS } from "./schema.js";
+import { SECRET_SETTINGS } from "./secrets.js";
 
 /** Maps a setting to the setting that it depends on. The dependent setting has an effect only if both are set. */
 const NEEDS: Readonly<Record<string, string>> = {
@@ -33,7 +33,7 @@ const SECOND_PAIR = /(^|\s)[\w./-]+=/;
  */
 export function configWarnings(
   kind: ProcessKind,
-  config: Configs[ProcessKind],
+  config: ConfigByProcessKind[ProcessKind],
   origins: Readonly<Record<string, string>>,
 ): string[] {
   const values: Readonly<Record<string, unknown>> = { ...config };
@@ -45,7 +45,7 @@ export function configWarnings(
       ...(unused === undefined ? [] : [`has no effect on a ${kind}: ${unused}`]),
       ...(needed === undefined || values[needed] !== undefined ? [] : [`has no effect without ${needed}`]),
       ...(key === "listenHost" ? unboundAddresses(config) : []),
-      ...(SECRETS.has(key) || key === "nats" ? [] : textWarnings(values[key])),
+      ...(SECRET_SETTINGS.has(key) || key === "nats" ? [] : textWarnings(values[key])),
       ...(origin.startsWith("--") && holdsSecret(key, values[key]) ? [visibleSecret(kind, key)] : []),
       ...(key === "labels" && "labels" in config ? labelWarnings(config.labels) : []),
     ];
@@ -55,7 +55,7 @@ export function configWarnings(
 
 /** True if the value contains a secret. That includes a NATS address that begins with a user and a password. */
 function holdsSecret(key: string, value: unknown): boolean {
-  return SECRETS.has(key) || (key === "nats" && String(value).includes("@"));
+  return SECRET_SETTINGS.has(key) || (key === "nats" && String(value).includes("@"));
 }
 
 function visibleSecret(kind: ProcessKind, key: string): string {
@@ -82,7 +82,7 @@ function labelWarnings(labels: Readonly<Record<string, string>>): string[] {
  * Returns a warning for each explicit `apiAddress` or `httpAddress` whose host differs from `listenHost`. Such an
  * address is bound as it is written, so `listenHost` has no effect on it.
  */
-function unboundAddresses(config: Configs[ProcessKind]): string[] {
+function unboundAddresses(config: ConfigByProcessKind[ProcessKind]): string[] {
   return (["apiAddress", "httpAddress"] as const).flatMap((key) => {
     const address = config[key];
     const isSame = address === undefined || parseHostPort(address)?.host === config.listenHost;

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SlowCallLogger } from "../scheduling/slow-calls.js";
 import { createFallbackLogger } from "./fallback-logger.js";
-import { LINES_PER_PERIOD, LogRateLimiter, oncePerMinute } from "./line-budget.js";
+import { LOG_LINES_PER_PERIOD, LogRateLimiter, oncePerMinute } from "./line-budget.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
@@ -27,11 +27,11 @@ test("a frequent error hides no other, and its next line says how many were left
     () => nowMs,
     (text) => lines.push(text),
   );
-  for (let i = 0; i < LINES_PER_PERIOD + 5; i++) logger.error({ method: "a" }, "failed");
+  for (let i = 0; i < LOG_LINES_PER_PERIOD + 5; i++) logger.error({ method: "a" }, "failed");
   logger.error({ method: "b" }, "failed");
   nowMs = 60_000;
   logger.error({ method: "a" }, "failed");
-  assert.deepEqual(lines.slice(LINES_PER_PERIOD), [
+  assert.deepEqual(lines.slice(LOG_LINES_PER_PERIOD), [
     'drumline: failed (method="b")',
     'drumline: failed (method="a", leftOut=5)',
   ]);
@@ -40,7 +40,7 @@ test("a frequent error hides no other, and its next line says how many were left
 test("lines are also limited if each has a different kind", () => {
   const budget = new LogRateLimiter(1_000);
   const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
-  assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);
+  assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LOG_LINES_PER_PERIOD, 0]);
 });
 
 test("a repeated event is logged once per minute and kind", () => {

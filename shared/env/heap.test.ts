@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { eventually } from "../../test/kit/wait.js";
-import { oldGenerationBytes, realHeap, warnIfHeapsExceedMemory } from "./heap.js";
+import { oldGenerationLimitBytes, realHeap, warnIfHeapsExceedMemory } from "./heap.js";
 
 const MIB = 2 ** 20;
 
 test("the old generation's limit is the heap limit minus the young generation", () => {
-  const old = (wholeMib: number, flags: string): number => oldGenerationBytes(wholeMib * MIB, flags) / MIB;
+  const old = (wholeMib: number, flags: string): number => oldGenerationLimitBytes(wholeMib * MIB, flags) / MIB;
   assert.equal(old(448, "--max-semi-space-size=64"), 256);
   assert.equal(old(448, "--max_semi_space_size 48"), 256);
   assert.equal(old(448, "--max-old-space-size=100 --max-old-space-size=256"), 256);

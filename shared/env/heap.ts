@@ -25,7 +25,7 @@ const SEMI_SPACE_MIB_MAX = Number.parseInt(process.versions.node, 10) < 23 ? 16 
  * Derives the limit of the old generation from `wholeBytes`, the limit of both generations together. V8 reports only
  * that combined limit. `flags` are the command-line flags of the process, including NODE_OPTIONS.
  */
-export function oldGenerationBytes(wholeBytes: number, flags: string): number {
+export function oldGenerationLimitBytes(wholeBytes: number, flags: string): number {
   const flag = (name: string): number =>
     Number([...flags.replaceAll("_", "-").matchAll(new RegExp(`--${name}[= ](\\d+)`, "g"))].at(-1)?.[1] ?? 0);
   const oldBytes = MIB * (flag("max-old-space-size") || (resourceLimits.maxOldGenerationSizeMb ?? 0));
@@ -104,7 +104,7 @@ function processMemory(): NonNullable<Heap["process"]> {
 /** The `Heap` that measures the V8 heap of this process. */
 export const realHeap: Heap = {
   limitBytes: () =>
-    oldGenerationBytes(
+    oldGenerationLimitBytes(
       getHeapStatistics().heap_size_limit,
       [process.env.NODE_OPTIONS ?? "", ...process.execArgv].join(" "),
     ),

@@ -3,7 +3,7 @@
  * that the next line can say how many are missing.
  */
 
-export const LINES_PER_PERIOD = 20;
+export const LOG_LINES_PER_PERIOD = 20;
 /**
  * The maximum number of kinds of log lines that are tracked. A kind may contain strings from the application or from
  * peers, so there could be any number of kinds. Further kinds share one budget.
@@ -17,7 +17,7 @@ export class LogRateLimiter {
   readonly #periods = new Map<string, { endMs: number; lines: number; leftOut: number }>();
 
   /** `burst` is the number of lines of each kind that pass in one period. */
-  constructor(periodMs: number, burst = LINES_PER_PERIOD) {
+  constructor(periodMs: number, burst = LOG_LINES_PER_PERIOD) {
     this.#periodMs = periodMs;
     this.#burst = burst;
   }

@@ -1,7 +1,7 @@
 /** The Env of a real process. Its timers do not keep the process alive; sockets and files do. */
 import { createRequire } from "node:module";
 import type { crc32 } from "@node-rs/crc32";
-import { SHORT_CRC_BYTES, crc32 as tableCrc32 } from "../codec/crc32.js";
+import { TABLE_CRC_BYTES_MAX, crc32 as tableCrc32 } from "../codec/crc32.js";
 import { type Env, type Logger, type Metrics, noMetrics, silentLogger } from "./env.js";
 import { realHeap } from "./heap.js";
 import { createPlainEnv } from "./plain-env.js";
@@ -34,7 +34,7 @@ function nativeCrc32(): Env["crc32"] {
   const load = (): typeof crc32 => createRequire(import.meta.url)("@node-rs/crc32").crc32;
   let native: typeof crc32 | undefined;
   return (bytes, seed = 0) => {
-    if (bytes.length <= SHORT_CRC_BYTES) return tableCrc32(bytes, seed);
+    if (bytes.length <= TABLE_CRC_BYTES_MAX) return tableCrc32(bytes, seed);
     native ??= load();
     return native(bytes, seed);
   };

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { SimDisk } from "../../nodehost/testkit/files/sim-files.js";
 import { filesSuite } from "../../nodehost/testkit/files/suite.js";
-import { readWhole } from "./port.js";
+import { readWholeFile } from "./port.js";
 import { createRealFiles } from "./real-files.js";
 
 filesSuite("real files", async () => {
@@ -45,7 +45,7 @@ test("SimDisk: a durable write survives every crash", async () => {
     const disk = new SimDisk();
     await fill(disk, true);
     disk.crash(generator(seed));
-    assert.deepEqual(await readWhole(disk, "/d/f"), new Uint8Array(8192).fill(2));
+    assert.deepEqual(await readWholeFile(disk, "/d/f"), new Uint8Array(8192).fill(2));
   }
 });
 
@@ -55,7 +55,7 @@ test("SimDisk: an unsynced write leaves old blocks, new blocks and torn blocks",
     const disk = new SimDisk();
     await fill(disk, false);
     disk.crash(generator(seed));
-    const bytes = await readWhole(disk, "/d/f");
+    const bytes = await readWholeFile(disk, "/d/f");
     assert.equal(bytes.length, 8192);
     const kinds = [bytes.subarray(0, 4096), bytes.subarray(4096)].map((block) => {
       const values = new Set(block);
@@ -74,7 +74,7 @@ test("SimDisk: a torn write of identical bytes changes nothing", async () => {
     const handle = await disk.open("/d/f", {});
     await handle.write(new Uint8Array(8192).fill(2), 0);
     disk.crash(generator(seed));
-    assert.deepEqual(await readWhole(disk, "/d/f"), new Uint8Array(8192).fill(2));
+    assert.deepEqual(await readWholeFile(disk, "/d/f"), new Uint8Array(8192).fill(2));
   }
 });
 

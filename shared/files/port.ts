@@ -70,7 +70,7 @@ export interface Files {
 }
 
 /** Reads a small file completely. */
-export async function readWhole(files: Files, path: string): Promise<Uint8Array> {
+export async function readWholeFile(files: Files, path: string): Promise<Uint8Array> {
   const handle = await files.open(path, { readOnly: true });
   try {
     const bytes = new Uint8Array(await handle.size());

@@ -2,7 +2,7 @@
 import { OpError } from "../errors.js";
 
 /** Creates the error for an invalid argument of a call or a command. */
-export function invalid(what: string): OpError {
+export function invalidArgument(what: string): OpError {
   return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }
 
@@ -14,7 +14,7 @@ export function invalidConfig(what: string): OpError {
 /**
  * Describes a wrong value, for example `voters is "x", expected a number`. Do not use it for values that may be secret.
  */
-export function mismatch(name: string, value: unknown, expected: string): string {
+export function describeMismatch(name: string, value: unknown, expected: string): string {
   return `${name} is ${formatForMessage(value)}, expected ${expected}`;
 }
 

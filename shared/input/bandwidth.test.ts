@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { fc } from "../../test/kit/fast-check.js";
-import { BANDWIDTH_MIN, parseBandwidth } from "./bandwidth.js";
+import { BANDWIDTH_MIN_BYTES_PER_SECOND, parseBandwidth } from "./bandwidth.js";
 
 test("decimal and binary units of bytes are read; bits, and rates out of range, are refused", () => {
   const read = ["20MB", " 20 MB/s", "1.5GiB", "2000kB", "3000000"].map(parseBandwidth);
@@ -14,7 +14,8 @@ test("decimal and binary units of bytes are read; bits, and rates out of range, 
 
 test("any text gives a whole number of bytes, or is refused", () => {
   const parts = fc.array(fc.constantFrom("7", "0", "9".repeat(400), ".", " ", "MB", "GiB", "/s", "-"));
-  const isUsable = (bytes = BANDWIDTH_MIN) => Number.isSafeInteger(bytes) && bytes >= BANDWIDTH_MIN;
+  const isUsable = (bytes = BANDWIDTH_MIN_BYTES_PER_SECOND) =>
+    Number.isSafeInteger(bytes) && bytes >= BANDWIDTH_MIN_BYTES_PER_SECOND;
   fc.assert(
     fc.property(parts, (words) => isUsable(parseBandwidth(words.join("")))),
     { seed: 1, numRuns: 2_000 },

@@ -4,8 +4,8 @@
  * The lowest snapshot bandwidth that may be set, in bytes per second. All snapshot streams of a host share the
  * bandwidth. Far below this rate, the pause between two chunks would be so long that a stream would count as stalled.
  */
-export const BANDWIDTH_MIN = 1e6;
-export const BANDWIDTH_MAX = 1e12;
+export const BANDWIDTH_MIN_BYTES_PER_SECOND = 1e6;
+export const BANDWIDTH_MAX_BYTES_PER_SECOND = 1e12;
 /** Describes the accepted values, for error messages. */
 export const BANDWIDTH_FORM = "bytes per second from 1MB to 1000GB, such as 20MB or 1.5GiB";
 
@@ -17,5 +17,5 @@ export function parseBandwidth(text: string): number | undefined {
   const [, digits, prefix = "", binary] = /^(\d+(?:\.\d+)?) ?(?:(?:([kKMG])(i)?)?B(?:\/s)?)?$/.exec(text.trim()) ?? [];
   const power = ["", "K", "M", "G"].indexOf(prefix.toUpperCase());
   const bytes = Math.round(Number(digits) * (binary === undefined ? 1_000 : 1_024) ** power);
-  return bytes >= BANDWIDTH_MIN && bytes <= BANDWIDTH_MAX ? bytes : undefined;
+  return bytes >= BANDWIDTH_MIN_BYTES_PER_SECOND && bytes <= BANDWIDTH_MAX_BYTES_PER_SECOND ? bytes : undefined;
 }

@@ -35,18 +35,18 @@ export function machineOf({ labels, raftAddress }: HostLocation): string {
 const SOCKET = "unix:";
 
 /** The address of a gRPC API on the Unix socket with this absolute path. */
-export function socketAddress(path: string): string {
+export function unixSocketAddress(path: string): string {
   return `${SOCKET}${path}`;
 }
 
 /** True for the address of a Unix socket, `unix:/path`. */
-export function isSocketAddress(text: string): boolean {
+export function isUnixSocketAddress(text: string): boolean {
   return typeof text === "string" && text.startsWith(`${SOCKET}/`);
 }
 
 /** True for a valid address of a gRPC API: `host:port` or a Unix socket. */
 export function isApiAddress(text: string): boolean {
-  return isSocketAddress(text) || parseHostPort(text) !== undefined;
+  return isUnixSocketAddress(text) || parseHostPort(text) !== undefined;
 }
 
 /** Joins a host and a port. IPv6 gets its brackets. */
@@ -60,7 +60,7 @@ export function isLoopback(host: string): boolean {
 }
 
 /** Splits a string at its commas. Ignores one comma at the end. */
-export function splitList(text: string): string[] {
+export function splitCommaList(text: string): string[] {
   const parts = text.split(",").map((part) => part.trim());
   if (parts.at(-1) === "") parts.pop();
   return parts;
@@ -71,7 +71,7 @@ export function splitList(text: string): string[] {
  * undefined if there is no address, or if any address is invalid.
  */
 export function parseMasterList(value: unknown): readonly string[] | undefined {
-  const items = Array.isArray(value) ? value : splitList(String(value ?? ""));
+  const items = Array.isArray(value) ? value : splitCommaList(String(value ?? ""));
   const addresses = items.map((item) => {
     const text = String(item).trim();
     return /^\d+$/.test(text) ? `127.0.0.1:${text}` : text;

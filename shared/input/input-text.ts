@@ -22,14 +22,14 @@ function hexOf(bytes: Uint8Array, count: number): string {
   return [...bytes.subarray(0, count)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** Returns the name of the file's format, if the first bytes show that `decoderFor` cannot read the file. */
-export function encodingProblem(bytes: Uint8Array): string | undefined {
+/** Returns the name of the file's format, if the first bytes show that `textDecoderFor` cannot read the file. */
+export function detectUnreadableFormat(bytes: Uint8Array): string | undefined {
   const first = hexOf(bytes, 4);
   return NON_TEXT_FORMATS.find(([mark]) => mark.test(first))?.[1];
 }
 
 /** The decoder for a file that begins with these bytes. It throws a TypeError for bytes of another encoding. */
-export function decoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> {
+export function textDecoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> {
   return new TextDecoder(UTF_16.get(hexOf(bytes, 2)) ?? "utf-8", { fatal: true });
 }
 
@@ -37,9 +37,9 @@ export function decoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> 
  * Returns the text with "\n" as line end and without byte-order mark. `name` is the file's name in the message.
  * Throws DL_ERR_INVALID_CONFIG for another encoding.
  */
-export function decodeText(bytes: Uint8Array, name: string): string {
+export function decodeTextFile(bytes: Uint8Array, name: string): string {
   try {
-    const text = decoderFor(bytes).decode(bytes);
+    const text = textDecoderFor(bytes).decode(bytes);
     return text.replace(/\r\n?/g, "\n");
   } catch {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is not UTF-8: save it as UTF-8`);
@@ -51,7 +51,7 @@ const INVISIBLE = /[\p{Cc}\p{Cf}]/u;
 const QUOTES = /^(["'“”„‘’]).*["'“”‘’]$/su;
 
 /** Describes a likely mistake in the text of a setting; undefined if there is none. */
-export function textProblem(value: string): string | undefined {
+export function settingTextProblem(value: string): string | undefined {
   const invisible = INVISIBLE.exec(value)?.[0].codePointAt(0);
   if (invisible !== undefined) {
     return `it holds the invisible character U+${invisible.toString(16).toUpperCase().padStart(4, "0")}: remove it`;

@@ -2,7 +2,7 @@
 import { fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { INSTANCE_COUNT_VARIABLE } from "../env/heap.js";
-import { parseFromInstance, type ToInstance } from "./messages.js";
+import { type MessageToInstance, parseMessageFromInstance } from "./messages.js";
 
 /** How a child process exited: with an exit code, or by a signal. */
 export interface ChildExit {
@@ -23,8 +23,8 @@ export interface ChildListener {
 }
 
 /** The parent's handle for the process of one instance. */
-export interface Child {
-  send(message: ToInstance): void;
+export interface ChildHandle {
+  send(message: MessageToInstance): void;
   /** Closes the IPC channel, which asks the process to shut down gracefully. */
   release(): void;
   /** Sends SIGKILL. */
@@ -32,19 +32,19 @@ export interface Child {
 }
 
 /** A function that starts the process of the instance with this number, and returns its handle. */
-export type StartChild = (instance: number, listener: ChildListener) => Child;
+export type StartChild = (instance: number, listener: ChildListener) => ChildHandle;
 
 /**
  * Starts `program` as one of `count` child processes, which write to this process's output. The instance number is a
  * command-line argument only so that `ps` shows it.
  */
-export function startChild(program: URL, instance: number, listener: ChildListener, count = 1): Child {
+export function startChild(program: URL, instance: number, listener: ChildListener, count = 1): ChildHandle {
   const child = fork(fileURLToPath(program), [`instance ${instance}`], {
     env: environment(count),
     stdio: ["ignore", "inherit", "inherit", "ipc"],
   });
   child.on("message", (message) => {
-    const event = parseFromInstance(message);
+    const event = parseMessageFromInstance(message);
     if (event === undefined) return;
     if ("facts" in event) listener.ready(event.facts);
     else if ("isBehind" in event) listener.behind(event.isBehind);

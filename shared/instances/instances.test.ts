@@ -10,10 +10,10 @@ import type { ChildListener } from "./child.js";
 import {
   checkNoInstanceDropped,
   highestInstanceWithData,
+  instanceCountForCores,
+  instanceCountForMachine,
   instanceDirectory,
   instancePort,
-  instancesForCores,
-  instancesForMachine,
 } from "./place.js";
 import { Supervisor } from "./supervisor.js";
 
@@ -170,11 +170,11 @@ test("the first instance keeps its directory and ports, and the others get subdi
     [7500, 7510, 7520],
   );
   assert.equal(instancePort(0, 3), 0, "any free port");
-  assert.deepEqual([1, 2, 3, 4, 16].map(instancesForCores), [1, 2, 2, 3, 15]);
+  assert.deepEqual([1, 2, 3, 4, 16].map(instanceCountForCores), [1, 2, 2, 3, 15]);
 });
 
 test("auto starts no more instances than the memory can hold", () => {
-  const counts = [0.2, 1, 4, 256].map((gib) => instancesForMachine(64, gib * 2 ** 30));
+  const counts = [0.2, 1, 4, 256].map((gib) => instanceCountForMachine(64, gib * 2 ** 30));
   assert.deepEqual(counts, [1, 2, 8, 63]);
 });
 

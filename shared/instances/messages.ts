@@ -5,7 +5,7 @@ import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError
  * The parent's first message to an instance, which is one of several child processes that run the same program. `count`
  * is the total number of instances.
  */
-export interface StartMessage {
+export interface InstanceStartMessage {
   /** The instance number, starting at 1. */
   readonly instance: number;
   readonly count: number;
@@ -17,9 +17,9 @@ export interface StartMessage {
  * A message from the parent to an instance. `notReady` lists the numbers of the instances that are not ready, and is
  * sent whenever that list changes.
  */
-export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
+export type MessageToInstance = { readonly start: InstanceStartMessage } | { readonly notReady: readonly number[] };
 /** A message from an instance to its parent process. */
-export type FromInstance =
+export type MessageFromInstance =
   /** `facts` is the value that the instance passed to `sendReady`. */
   | { readonly event: "ready"; readonly facts: unknown }
   /**
@@ -53,7 +53,7 @@ function unpackFailure(code: string, message: string, cause: unknown): Error {
 }
 
 /** Parses an IPC message from an instance. Returns undefined for other messages, which belong to the program itself. */
-export function parseFromInstance(
+export function parseMessageFromInstance(
   message: unknown,
 ): { readonly facts: unknown } | { readonly isBehind: boolean } | { readonly error: Error } | undefined {
   const fields = fieldsOf(message);
@@ -65,7 +65,7 @@ export function parseFromInstance(
 }
 
 /** Parses an IPC message from the parent. Returns undefined for other messages, which belong to the program itself. */
-export function parseToInstance(message: unknown): ToInstance | undefined {
+export function parseMessageToInstance(message: unknown): MessageToInstance | undefined {
   const fields = fieldsOf(message);
   const notReady = fields.get("notReady");
   if (Array.isArray(notReady)) return { notReady: notReady.map(Number) };

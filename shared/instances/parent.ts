@@ -3,13 +3,18 @@
  * processes that run the same program on one machine.
  */
 import { OpError } from "../errors.js";
-import { type FromInstance, packFailure, parseToInstance, type StartMessage } from "./messages.js";
+import {
+  type InstanceStartMessage,
+  type MessageFromInstance,
+  packFailure,
+  parseMessageToInstance,
+} from "./messages.js";
 
 /**
  * An instance's connection to its parent process, together with the parent's start message. An instance is one of
  * several processes of a program on this machine.
  */
-export interface Parent extends StartMessage {
+export interface ParentConnection extends InstanceStartMessage {
   /** The numbers of the instances on this machine that are not ready. */
   readonly notReady: readonly number[];
   /** Tells the parent that this instance is ready. `facts` is passed to the supervisor's `onReady`. */
@@ -24,14 +29,14 @@ export interface Parent extends StartMessage {
 }
 
 /** Waits for the first message of the parent. Rejects if there is no parent, or if the parent exits. */
-export async function awaitParent(): Promise<Parent> {
+export async function awaitParent(): Promise<ParentConnection> {
   const orphaned = (): OpError =>
     new OpError("DL_ERR_INVALID_OPERATION", "this program runs one of several instances: their parent starts it");
   if (process.connected !== true) throw orphaned();
   let notReady: readonly number[] = [];
-  const start = await new Promise<StartMessage>((resolve, reject) => {
+  const start = await new Promise<InstanceStartMessage>((resolve, reject) => {
     process.on("message", (message) => {
-      const parsed = parseToInstance(message);
+      const parsed = parseMessageToInstance(message);
       if (parsed === undefined) return;
       if ("start" in parsed) resolve(parsed.start);
       else notReady = parsed.notReady;
@@ -50,7 +55,7 @@ export async function awaitParent(): Promise<Parent> {
 }
 
 /** Sends a message to the parent. The promise resolves even if the parent has exited. */
-function send(message: FromInstance): Promise<void> {
+function send(message: MessageFromInstance): Promise<void> {
   return new Promise((resolve) => {
     if (process.connected === true && process.send !== undefined) process.send(message, () => resolve());
     else resolve();

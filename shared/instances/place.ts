@@ -95,17 +95,17 @@ export async function checkNoInstanceDropped(directory: string, count: number, r
 }
 
 /**
- * Like `instancesForCores`, but limited to about one instance for each 512 MiB of memory. A container without a CPU
+ * Like `instanceCountForCores`, but limited to about one instance for each 512 MiB of memory. A container without a CPU
  * limit sees all the cores of its node, however little memory it has.
  */
-export function instancesForMachine(cores = availableParallelism(), memoryBytes = memoryLimitBytes()): number {
-  return Math.max(1, Math.min(instancesForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
+export function instanceCountForMachine(cores = availableParallelism(), memoryBytes = memoryLimitBytes()): number {
+  return Math.max(1, Math.min(instanceCountForCores(cores), Math.round(memoryBytes / INSTANCE_BYTES)));
 }
 
 /**
  * Returns how many instances (processes with one host each) to run on a machine: one per core, minus one if there are
  * three or more cores.
  */
-export function instancesForCores(cores = availableParallelism()): number {
+export function instanceCountForCores(cores = availableParallelism()): number {
   return cores < MANY_CORES ? cores : cores - 1;
 }

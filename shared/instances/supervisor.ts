@@ -8,7 +8,7 @@
 import { backoffMs } from "../backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
-import type { Child, ChildExit, StartChild } from "./child.js";
+import type { ChildExit, ChildHandle, StartChild } from "./child.js";
 
 const RESTART_MIN_MS = 1_000;
 const RESTART_MAX_MS = 30_000;
@@ -27,7 +27,7 @@ export interface SupervisorOptions {
 
 interface Instance {
   readonly number: number;
-  child: Child | undefined;
+  child: ChildHandle | undefined;
   /** The time at which the instance became ready. Undefined while it is not ready. */
   readySinceMs: number | undefined;
   /** True if the instance is running, but its replicas have not caught up. */

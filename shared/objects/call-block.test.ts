@@ -9,7 +9,7 @@ import { LIMITS } from "../limits.js";
 import {
   answerWriter,
   CallPacker,
-  isPackable,
+  isPackableCall,
   PACKED_BYTES_MAX,
   packAnswer,
   unpackAnswers,
@@ -112,10 +112,10 @@ test("answers arrive as they were packed, and damaged ones throw nothing but Mal
 test("a call stays out of blocks if it needs a role, is large, or has an id that a block cannot carry", () => {
   const usual = { client: "c", number: 1, latestMs: 5, confirmed: 0 };
   const call = { shardId: 3, type: "t", key: "k", name: "n", args: new Uint8Array(PACKED_BYTES_MAX), id: usual };
-  assert.deepEqual([isPackable(call), isPackable({ ...call, id: undefined })], [true, true]);
+  assert.deepEqual([isPackableCall(call), isPackableCall({ ...call, id: undefined })], [true, true]);
   const ids = [{ alias: "d" }, { number: 0 }, { number: 1.5 }, { latestMs: -1 }, { confirmed: Number.NaN }];
   const others = [{ type: "" }, { type: "@t" }, { args: new Uint8Array(PACKED_BYTES_MAX + 1) }];
   for (const change of [...others, ...ids.map((one) => ({ id: { ...usual, ...one } }))]) {
-    assert.equal(isPackable({ ...call, ...change }), false, JSON.stringify(change).slice(0, 80));
+    assert.equal(isPackableCall({ ...call, ...change }), false, JSON.stringify(change).slice(0, 80));
   }
 });

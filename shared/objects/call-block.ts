@@ -13,7 +13,7 @@
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
-import { isOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "./port.js";
+import { isShardOperationCall, type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
 /**
@@ -25,7 +25,7 @@ export const PACKED_BYTES_MAX = 1024;
 const USUAL_BYTES = 32;
 
 /** The common fields of the calls of a block. */
-export interface BlockHeader {
+export interface CallBlockHeader {
   readonly shardId: ShardId;
   readonly client: string;
   readonly confirmed: number;
@@ -40,15 +40,16 @@ type MethodName = Pick<ObjectCall, "type" | "name">;
  * false for shard operations and for calls made on behalf of a user (see `BROWSER_TYPE_PREFIX`), because they need a
  * role or a field that a block does not carry.
  */
-export function isPackable(call: ObjectCall): boolean {
+export function isPackableCall(call: ObjectCall): boolean {
   const { id, type, args } = call;
-  if (args.length > PACKED_BYTES_MAX || isOperationCall(call) || stripBrowserPrefix(type) !== undefined) return false;
+  if (args.length > PACKED_BYTES_MAX || isShardOperationCall(call) || stripBrowserPrefix(type) !== undefined)
+    return false;
   if (id === undefined) return true;
   return !id.alias && id.number > 0 && isSafeUint(id.number) && isSafeUint(id.latestMs) && isSafeUint(id.confirmed);
 }
 
 /** True if two calls for one shard can have the same header. */
-export function sharesHeader(a: ObjectCall, b: ObjectCall): boolean {
+export function canShareCallBlock(a: ObjectCall, b: ObjectCall): boolean {
   return a.id?.client === b.id?.client && a.caller === b.caller && a.needsSchema === b.needsSchema;
 }
 
@@ -93,7 +94,7 @@ export class CallPacker {
  * Decodes the calls of a block. Their arguments are views into `bytes`. Throws MalformedError for invalid bytes, or if
  * there are not exactly `count` calls.
  */
-export function unpackCalls(header: BlockHeader, count: number, bytes: Uint8Array): ObjectCall[] {
+export function unpackCalls(header: CallBlockHeader, count: number, bytes: Uint8Array): ObjectCall[] {
   if (count < 1 || count > LIMITS.blockCallsMax) {
     throw new MalformedError(`a block has ${count} calls, expected 1 to ${LIMITS.blockCallsMax}`);
   }

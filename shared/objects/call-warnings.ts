@@ -60,7 +60,7 @@ export class CallWarnings {
  * Warns about unknown options of the method `keys`, which accepts no conditions and always yields all keys of a type.
  * `known` lists the valid options of `keys`.
  */
-export function checkKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
+export function warnOfUnknownKeysOptions(options: unknown, known: readonly string[], onWarning: OnWarning): void {
   if (options === undefined || options === null) return;
   const remedy = "it yields all keys of the type; to select objects, use find with an index";
   if (typeof options !== "object") {

@@ -6,7 +6,7 @@
  * that id. `follow` delivers only rows with integer keys, so a string in its option `after` is always a cursor and
  * never a key.
  */
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 
 /** The maximum value of `follow`'s option `last`. The reader begins `last` rows before the end of the collection. */
 export const FOLLOW_LAST_ROWS_MAX = 10_000;
@@ -30,12 +30,12 @@ export interface FollowPosition {
 export const FOLLOW_OPTIONS: readonly string[] = ["after", "last", "untilRemoved", "signal"];
 
 /** Formats the cursor of the row with this key. `born` identifies the collection; see `FollowPosition`. */
-export function cursorOf(born: number, key: number): string {
+export function formatFollowCursor(born: number, key: number): string {
   return `${born}-${key}`;
 }
 
 /** Parses a cursor. Returns undefined if the string is not a valid cursor. */
-export function readCursor(text: string): FollowPosition | undefined {
+export function parseFollowCursor(text: string): FollowPosition | undefined {
   const [, born = NaN, after = NaN] = /^(\d{1,16})-(\d{1,16})$/.exec(text)?.map(Number) ?? [];
   return isCount(born) && isCount(after) ? { born, after } : undefined;
 }
@@ -49,7 +49,7 @@ export function rowWithCursor(
   key: number,
   value: unknown,
 ): { key: number; value: unknown; cursor: string } {
-  const row = { key, value, cursor: cursorOf(born, key) };
+  const row = { key, value, cursor: formatFollowCursor(born, key) };
   return Object.defineProperty(row, "cursor", { enumerable: false });
 }
 
@@ -61,12 +61,17 @@ export function parseFollowStart({
   signal,
 }: Readonly<Record<string, unknown>>): FollowPosition {
   const key = after === undefined ? 0 : after;
-  const position = isCount(key) ? { born: 0, after: key } : typeof key === "string" ? readCursor(key) : undefined;
+  const position = isCount(key)
+    ? { born: 0, after: key }
+    : typeof key === "string"
+      ? parseFollowCursor(key)
+      : undefined;
   if (position === undefined) throw wrong("after", after, "a whole number from 0, or the cursor of a row");
   if (last !== undefined && !(isCount(last) && last <= FOLLOW_LAST_ROWS_MAX)) {
     throw wrong("last", last, `a whole number from 0 to ${FOLLOW_LAST_ROWS_MAX}`);
   }
-  if (last !== undefined && after !== undefined) throw invalid("follow has both after and last, expected one of them");
+  if (last !== undefined && after !== undefined)
+    throw invalidArgument("follow has both after and last, expected one of them");
   if (untilRemoved !== undefined && typeof untilRemoved !== "boolean") {
     throw wrong("untilRemoved", untilRemoved, "true or false");
   }
@@ -80,5 +85,5 @@ function isCount(value: unknown): value is number {
 
 function wrong(name: string, value: unknown, expected: string): Error {
   const shown = typeof value === "number" || value === null ? value : `of type ${typeof value}`;
-  return invalid(`${name} of follow is ${shown}, expected ${expected}`);
+  return invalidArgument(`${name} of follow is ${shown}, expected ${expected}`);
 }

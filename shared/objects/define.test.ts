@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../errors.js";
-import { checkKey, defineObject, isRefusal, type ObjectHandle, Refusal } from "./define.js";
+import { checkObjectKey, defineObject, isRefusal, type ObjectHandle, Refusal } from "./define.js";
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0, log: [""] }),
@@ -65,7 +65,7 @@ test("isRefusal narrows an error by its code", () => {
 });
 
 test("the error for an invalid key names the actual problem", () => {
-  checkKey("😀".repeat(512));
-  assert.throws(() => checkKey("x".repeat(1_025)), /with 1025 characters, expected a string of up to 1024/);
-  assert.throws(() => checkKey("a\udc00"), /key "a\\udc00" has half of a surrogate pair/);
+  checkObjectKey("😀".repeat(512));
+  assert.throws(() => checkObjectKey("x".repeat(1_025)), /with 1025 characters, expected a string of up to 1024/);
+  assert.throws(() => checkObjectKey("a\udc00"), /key "a\\udc00" has half of a surrogate pair/);
 });

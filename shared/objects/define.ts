@@ -3,8 +3,8 @@
  * types of a definition, and never runs its code.
  */
 
-import { detailOf, errorText, isOpError } from "../errors.js";
-import { invalid } from "../input/arguments.js";
+import { errorDetailOf, errorText, isOpError } from "../errors.js";
+import { invalidArgument } from "../input/arguments.js";
 import { LIMITS } from "../limits.js";
 import { checkOptionsObject, type Migration } from "./collection.js";
 import type {
@@ -19,12 +19,12 @@ import type {
   QueryContext,
   Schemas,
 } from "./definition.js";
-import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
-import { checkMigrationSteps, migrationOf } from "./migration.js";
+import { type IndexDefinitions, parseIndexDefinition } from "./index-definition.js";
+import { checkMigrationSteps, parseMigration } from "./migration.js";
 import { describeWithoutContent } from "./order.js";
 import type { InferredFrom, NotAsync, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
-import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type StateContainer } from "./value.js";
+import { decodeValue, encodeValue, encodeWith, isPlain, type StateContainer, type ValueEncoding } from "./value.js";
 
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
@@ -195,24 +195,26 @@ export function defineObject<
 
 function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<object>): object {
   if (typeof definition !== "object" || definition === null) {
-    throw invalid('defineObject needs a name and a definition, as in defineObject("account", { initial, commands })');
+    throw invalidArgument(
+      'defineObject needs a name and a definition, as in defineObject("account", { initial, commands })',
+    );
   }
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
     const expected = 'a letter and then up to 63 letters, digits, "_", "-" or "."';
-    throw invalid(`the name of an object type is ${JSON.stringify(name)}, expected ${expected}`);
+    throw invalidArgument(`the name of an object type is ${JSON.stringify(name)}, expected ${expected}`);
   }
   const unknown = Object.keys(definition).find((part) => !PARTS.includes(part));
   if (unknown !== undefined)
-    throw invalid(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
+    throw invalidArgument(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
   if (typeof initial !== "function")
-    throw invalid(`${name}: "initial" must be a function that returns the first state`);
+    throw invalidArgument(`${name}: "initial" must be a function that returns the first state`);
   checkInitial(initial(), `${name}: the initial state`);
   checkMethods(name, "commands", commands);
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
-  if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
-  const steps = isPlain(definition.migrate) && { migrate: migrationOf(`${name}.migrate`, definition.migrate) };
+  if (twice !== undefined) throw invalidArgument(`${name}: ${twice} is both a command and a query`);
+  const steps = isPlain(definition.migrate) && { migrate: parseMigration(`${name}.migrate`, definition.migrate) };
   checkHooks(name, { ...definition, ...steps });
   checkSchemas(name, args, { ...commands, ...queries });
   const indexes = definition.indexes === undefined ? {} : { indexes: indexesOf(name, definition.indexes) };
@@ -225,15 +227,15 @@ function checkHooks(name: string, definition: Omit<Hooks<object>, "migrate"> & {
   for (const hook of HOOKS) if (definition[hook] !== undefined) checkFunction(`${name}.${hook}`, definition[hook]);
   const { version = 1, migrate } = definition;
   if (!Number.isSafeInteger(version) || version < 1)
-    throw invalid(`${name}: "version" is ${describeWithoutContent(version)}, expected a whole number from 1`);
+    throw invalidArgument(`${name}: "version" is ${describeWithoutContent(version)}, expected a whole number from 1`);
   if (migrate !== undefined && version === 1)
-    throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
+    throw invalidArgument(`${name}: "migrate" would never run: set "version" to 2 or more`);
   checkMigrationSteps(`${name}.migrate`, migrate, version);
 }
 
 function indexesOf(type: string, given: unknown): object {
   const indexes = namedParts(type, "indexes", given).map(([name, index]) => {
-    return [name, indexFunctionOf(`${type}: indexes.${name}`, index, checkFunction)];
+    return [name, parseIndexDefinition(`${type}: indexes.${name}`, index, checkFunction)];
   });
   return Object.fromEntries(indexes);
 }
@@ -241,19 +243,21 @@ function indexesOf(type: string, given: unknown): object {
 function checkCollections(name: string, parts: { collections?: unknown; version?: number }, methods: object): void {
   for (const [what, value] of namedParts(name, "collections", parts.collections)) {
     if (!isPlain(value) || typeof value["follow"] !== "boolean") {
-      throw invalid(`${name}: collections.${what} must be made with collection()`);
+      throw invalidArgument(`${name}: collections.${what} must be made with collection()`);
     }
     if (value["migrate"] !== undefined) {
       checkFunction(`${name}: migrate of collections.${what}`, value["migrate"]);
       if ((parts.version ?? 1) === 1) {
-        throw invalid(`${name}: "migrate" of collections.${what} would never run: set "version" to 2 or more`);
+        throw invalidArgument(`${name}: "migrate" of collections.${what} would never run: set "version" to 2 or more`);
       }
       checkMigrationSteps(`${name}: migrate of collections.${what}`, value["migrate"], parts.version ?? 1);
     }
     // A followable collection must not share its name with a method, because `authorize` gets only the name and could
     // not tell them apart.
     if (value["follow"] && Object.hasOwn(methods, what)) {
-      throw invalid(`${name}: ${what} is both a collection to follow and a command or query: rename one of them`);
+      throw invalidArgument(
+        `${name}: ${what} is both a collection to follow and a command or query: rename one of them`,
+      );
     }
   }
 }
@@ -263,20 +267,22 @@ function checkWork(name: string, parts: { effects?: unknown; internal?: unknown 
     checkEffect(`${name}: effects.${effect}`, value);
   }
   const { internal = [] } = parts;
-  if (!Array.isArray(internal)) throw invalid(`${name}: "internal" must be an array with names of commands`);
+  if (!Array.isArray(internal)) throw invalidArgument(`${name}: "internal" must be an array with names of commands`);
   for (const command of internal) {
     if (typeof command === "string" && Object.hasOwn(commands, command)) continue;
     const names = Object.keys(commands).join(", ");
-    throw invalid(`${name}: "internal" lists ${JSON.stringify(command)}, which is not one of the commands: ${names}`);
+    throw invalidArgument(
+      `${name}: "internal" lists ${JSON.stringify(command)}, which is not one of the commands: ${names}`,
+    );
   }
 }
 
 function checkEffect(what: string, effect: unknown): void {
   const parts = checkOptionsObject(effect, what, EFFECT_PARTS);
-  if (typeof parts["run"] !== "function") throw invalid(`${what}.run must be a function`);
+  if (typeof parts["run"] !== "function") throw invalidArgument(`${what}.run must be a function`);
   const { args = [] } = parts;
   if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
-    throw invalid(`${what}.args must be ${SCHEMAS}`);
+    throw invalidArgument(`${what}.args must be ${SCHEMAS}`);
   }
   checkCount(`${what}.timeoutMs`, parts["timeoutMs"], LIMITS.objectEffectMsMax);
   checkCount(`${what}.attempts`, parts["attempts"]);
@@ -290,12 +296,12 @@ function checkRetry(what: string, retry: unknown): void {
   checkCount(`${what}.minMs`, minMs, LIMITS.objectEffectPauseMsMax);
   checkCount(`${what}.maxMs`, maxMs, LIMITS.objectEffectPauseMsMax);
   if (Number(minMs) > Number(maxMs))
-    throw invalid(`${what}.minMs is ${minMs}, expected at most maxMs, which is ${maxMs}`);
+    throw invalidArgument(`${what}.minMs is ${minMs}, expected at most maxMs, which is ${maxMs}`);
 }
 
 function checkCount(what: string, value: unknown = 1, max?: number): void {
   if (Number.isSafeInteger(value) && Number(value) >= 1 && (max === undefined || Number(value) <= max)) return;
-  throw invalid(
+  throw invalidArgument(
     `${what} is ${describeWithoutContent(value)}, expected a whole number from 1${max === undefined ? "" : ` to ${max}`}`,
   );
 }
@@ -303,13 +309,13 @@ function checkCount(what: string, value: unknown = 1, max?: number): void {
 function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown): [string, unknown][] {
   if (parts === undefined) return [];
   const { max, example } = NAMED_PARTS[kind];
-  if (!isPlain(parts)) throw invalid(`${type}: "${kind}" must be an object, such as ${example}`);
+  if (!isPlain(parts)) throw invalidArgument(`${type}: "${kind}" must be an object, such as ${example}`);
   const entries = Object.entries(parts);
-  if (entries.length > max) throw invalid(`${type} has ${entries.length} ${kind}, but the limit is ${max}`);
+  if (entries.length > max) throw invalidArgument(`${type} has ${entries.length} ${kind}, but the limit is ${max}`);
   const [wrong] = entries.find(([name]) => !isValidDefinitionPartName(name)) ?? [];
   if (wrong === undefined) return entries;
   const rule = wrong !== "" && RESERVED.includes(wrong) ? "is reserved" : "must have 1 to 64 printable characters";
-  throw invalid(`${type}: the name ${JSON.stringify(wrong)} in "${kind}" ${rule}`);
+  throw invalidArgument(`${type}: the name ${JSON.stringify(wrong)} in "${kind}" ${rule}`);
 }
 
 /** True if a collection, an index or an effect may have this name. */
@@ -318,18 +324,18 @@ export function isValidDefinitionPartName(name: string): boolean {
 }
 
 function checkSchemas(name: string, args: unknown, methods: object): void {
-  if (!isPlain(args)) throw invalid(`${name}: "args" must be an object, such as { deposit: [Number] }`);
+  if (!isPlain(args)) throw invalidArgument(`${name}: "args" must be an object, such as { deposit: [Number] }`);
   for (const [method, schemas] of Object.entries(args)) {
     if (!Object.hasOwn(methods, method))
-      throw invalid(`${name}: "args" has ${method}, which is not a command or query`);
+      throw invalidArgument(`${name}: "args" has ${method}, which is not a command or query`);
     if (Array.isArray(schemas) && schemas.every(isArgumentSchema)) continue;
-    throw invalid(`${name}: args.${method} must be ${SCHEMAS}`);
+    throw invalidArgument(`${name}: args.${method} must be ${SCHEMAS}`);
   }
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless the state is an object or array of permitted values. */
 export function checkState(state: unknown, what: string): StateContainer {
-  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
+  if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
   encodeValue(state, what);
   return state;
 }
@@ -338,8 +344,12 @@ export function checkState(state: unknown, what: string): StateContainer {
  * Returns a deep copy of `state` as it would be after storing and loading it: no part of the copy is frozen, referenced
  * twice, or shared with the application. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function copyAsStored(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): StateContainer {
-  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
+export function copyStateAsStored(
+  state: unknown,
+  what: string,
+  { exact, strict }: Omit<ValueEncoding, "draft">,
+): StateContainer {
+  if (!isPlain(state) && !Array.isArray(state)) throw invalidArgument(`${what} must be a plain object or an array`);
   return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as StateContainer;
 }
 
@@ -351,38 +361,38 @@ export function copyAsStored(state: unknown, what: string, { exact, strict }: Om
 function checkInitial(state: unknown, what: string): void {
   checkState(state, what);
   try {
-    copyAsStored(state, what, { exact: true, strict: true });
+    copyStateAsStored(state, what, { exact: true, strict: true });
   } catch (error) {
-    process.emitWarning(isOpError(error) ? detailOf(error) : errorText(error), "DrumlineWarning");
+    process.emitWarning(isOpError(error) ? errorDetailOf(error) : errorText(error), "DrumlineWarning");
   }
 }
 
 function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): asserts methods is object {
-  if (!isPlain(methods)) throw invalid(`${name}: "${kind}" must be an object whose properties are functions`);
+  if (!isPlain(methods)) throw invalidArgument(`${name}: "${kind}" must be an object whose properties are functions`);
   for (const [method, run] of Object.entries(methods)) {
     const what = `${name}.${method}`;
-    if (RESERVED.includes(method)) throw invalid(`${what}: this name is reserved, choose another`);
+    if (RESERVED.includes(method)) throw invalidArgument(`${what}: this name is reserved, choose another`);
     checkFunction(what, run);
   }
 }
 
 function checkFunction(what: string, run: unknown): void {
-  if (typeof run !== "function") throw invalid(`${what} must be a function`);
+  if (typeof run !== "function") throw invalidArgument(`${what} must be a function`);
   if (run.constructor.name === "AsyncFunction") {
-    throw invalid(
+    throw invalidArgument(
       `${what} is async, but must be synchronous: do the asynchronous work in an effect, or before the call`,
     );
   }
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless `key` is a valid object key: a well-formed string of limited length. */
-export function checkKey(key: unknown): asserts key is string {
+export function checkObjectKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
   const expected = `expected a string of up to ${KEY_CHARS_MAX} characters`;
-  if (typeof key !== "string") throw invalid(`key is ${describeWithoutContent(key).slice(0, 40)}, ${expected}`);
+  if (typeof key !== "string") throw invalidArgument(`key is ${describeWithoutContent(key).slice(0, 40)}, ${expected}`);
   const start = JSON.stringify(key.slice(0, 40)) + (key.length > 40 ? "…" : "");
-  if (key.length > KEY_CHARS_MAX) throw invalid(`key is ${start} with ${key.length} characters, ${expected}`);
-  throw invalid(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);
+  if (key.length > KEY_CHARS_MAX) throw invalidArgument(`key is ${start} with ${key.length} characters, ${expected}`);
+  throw invalidArgument(`key ${start} has half of a surrogate pair: cut strings only between whole characters`);
 }
 
 /**
@@ -396,4 +406,4 @@ export function isObjectDefinition(value: unknown): value is ObjectDefinition {
 }
 
 /** The latest time that a Date can represent, in milliseconds since 1970. */
-export const TIME_MAX_MS = 8.64e15;
+export const DATE_MAX_MS = 8.64e15;

@@ -5,7 +5,7 @@
  * fetches their values, one part of the backlog at a time. Hosts of version 0.7 ignore these fields, and answer with an
  * ordinary page.
  */
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 
 /**
  * The size at which a page of the change feed is full. A reader that cannot catch up with pages of this size may ask
@@ -119,7 +119,7 @@ export function parseBacklogRequest({
   if ((scanFrom === undefined || isCount(scanFrom)) && (backlog === undefined || isPart(backlog)) && isCount(scale)) {
     return { scanFrom, backlog, scale: Math.max(1, Math.min(scale, FEED_PAGE_SCALE_MAX)) };
   }
-  throw invalid("the backlog in a request for changes cannot be read");
+  throw invalidArgument("the backlog in a request for changes cannot be read");
 }
 
 function isPart(value: unknown): value is BacklogPart {

@@ -1,11 +1,11 @@
 /** Warnings for conditions of `find` that are valid (they have passed the checks in find.ts) but probably mistakes. */
 import { decodeIndexValue, encodeIndexValue, type IndexValue } from "./order.js";
-import type { Plain } from "./value.js";
+import type { PlainObject } from "./value.js";
 
 const SELECTING = ["equals", "prefix", "from", "to"];
 
 /** Yields the warnings that follow from the conditions alone, without looking at the index. */
-export function* warningsOfConditions(conditions: Plain): Iterable<string> {
+export function* findConditionWarnings(conditions: PlainObject): Iterable<string> {
   const { from, to } = conditions;
   const selectsAll = SELECTING.every((name) => conditions[name] === undefined);
   for (const name of SELECTING) {
@@ -25,11 +25,11 @@ export function* warningsOfConditions(conditions: Plain): Iterable<string> {
  * encoded index entries. One matching value is enough to prevent the warning, because an index may contain values of
  * different types.
  */
-export function* typeMismatchWarnings(conditions: Plain, places: readonly string[]): Iterable<string> {
+export function* typeMismatchWarnings(conditions: PlainObject, places: readonly string[]): Iterable<string> {
   const values = places.map((place) => decodeIndexValue(place).value);
   const [example] = values;
   if (example === undefined) return;
-  const given: Plain = { ...conditions, after: Object(conditions["after"]).value };
+  const given: PlainObject = { ...conditions, after: Object(conditions["after"]).value };
   for (const name of [...SELECTING, "after"]) {
     if (given[name] === undefined) continue;
     const { value: condition } = decodeIndexValue(encodeIndexValue(given[name], name));

@@ -8,10 +8,10 @@ import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
 import { type CollectionDefinition, checkOptionsObject, type Row } from "./collection.js";
 import { FOLLOW_OPTIONS, type FollowPosition, parseFollowStart, rowWithCursor } from "./cursor.js";
-import { checkKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
+import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
 import { toAbortableWatch, unwrapAnswer } from "./handle.js";
 import type { Message } from "./message.js";
-import { OPERATION_TYPE } from "./port.js";
+import { SHARD_OPERATION_TYPE } from "./port.js";
 import { decodeValue, encodeValue } from "./value.js";
 import { decodeWatchAnswer } from "./watch-codec.js";
 
@@ -83,10 +83,10 @@ export interface CollectionTail {
  * The users who share one `follow` stream of a web server, grouped by stamp. A stamp identifies the object state on
  * which a user was last authorized (see `CollectionTail`). The key "" means no stamp.
  */
-export type UsersByStamp = ReadonlyMap<string, readonly string[]>;
+export type UsersByAuthStamp = ReadonlyMap<string, readonly string[]>;
 
 /** Maximum number of users in the `readers` of one request. A host calls `authorize` for all of them in one step. */
-export const PAGE_READERS_MAX = 1_000;
+export const FOLLOW_PAGE_READERS_MAX = 1_000;
 
 /** Asks for the rows after the key `after`. If `last` is set, asks instead for that number of rows from the end. */
 export interface FollowPageRequest extends FollowedCollection {
@@ -97,7 +97,7 @@ export interface FollowPageRequest extends FollowedCollection {
    * caller. It is skipped for users whose stamp is still current. The request fails only if none of the users is
    * allowed. Hosts before version 0.4 ignore the field.
    */
-  readonly readers?: UsersByStamp;
+  readonly readers?: UsersByAuthStamp;
   /**
    * Set when a web server watches the end of a collection. By setting this field, the server promises to send `readers`
    * in its page requests whenever it has seen a `stamp`. A stamp identifies the object state on which `authorize` ran
@@ -147,7 +147,7 @@ export interface FollowHooks {
 
 /** Returns the query that is watched in order to learn the end (`CollectionTail`) of a collection. */
 export function tailQueryOf(followed: FollowedCollection & Pick<FollowPageRequest, "namesReaders">): Message {
-  return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
+  return { type: SHARD_OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 
 /** Yields the rows of a collection from `position` on, and keeps `position` up to date. */
@@ -157,7 +157,7 @@ export function followCollection(
   position: FollowStart,
   { onTail, onRemoved, hasEnded }: FollowHooks = {},
 ): ObjectWatch<CursorRow> {
-  checkKey(followed.key);
+  checkObjectKey(followed.key);
   /** Yields the rows. Its return value is true if it stopped because the object was removed. */
   async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
     if (position.last !== undefined) {

@@ -4,7 +4,7 @@
  */
 
 import type { WatchedValue } from "../types/watched-value.js";
-import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
+import { checkObjectKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
 import type { Message } from "./message.js";
 import type { ObjectAnswer } from "./port.js";
 import { CALL_TRACER } from "./tracing.js";
@@ -29,12 +29,12 @@ export interface HandleTransport {
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
 /** Creates the handle of the object with this type and key. Throws DL_ERR_INVALID_ARGUMENT for an invalid key. */
-export function handleOf<Definition extends ObjectDefinition>(
+export function createObjectHandle<Definition extends ObjectDefinition>(
   type: string,
   key: string,
   transport: HandleTransport,
 ): ObjectHandle<Definition> {
-  checkKey(key);
+  checkObjectKey(key);
   // The proxy accepts any method name. The compiler checks names and arguments against `Definition`.
   return new Proxy(TARGET, new Methods(type, key, transport)) as ObjectHandle<Definition>;
 }

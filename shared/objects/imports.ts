@@ -1,7 +1,7 @@
 /** The data that clients and shards exchange during an import, from feature level 8 on (docs/internals/imports.md). */
 
 /** The result of importing one record. These numbers are persisted, so they must not change. */
-export const RecordResult = {
+export const ImportRecordResult = {
   Written: 0,
   Skipped: 1,
   /**
@@ -12,8 +12,8 @@ export const RecordResult = {
 } as const;
 
 /**
- * The result of importing a page: one `RecordResult` per record if the page had an `ImportMode`, and otherwise the
- * number of objects that were written.
+ * The result of importing a page: one `ImportRecordResult` per record if the page had an `ImportMode`, and otherwise
+ * the number of objects that were written.
  */
 export type ImportPageResult = Uint8Array | number;
 

@@ -3,7 +3,7 @@
  * `{ version, value }` into a function that has the properties `version` and `value`, so that every index of a
  * definition can be called.
  */
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { checkOptionsObject } from "./collection.js";
 import { describeWithoutContent, type IndexInput } from "./order.js";
 
@@ -18,7 +18,7 @@ export type IndexDefinitions<State> = Readonly<
  * Validates an index, which is either a function or `{ version, value }`, and returns it as a function. Throws
  * DL_ERR_INVALID_ARGUMENT, and `checkFunction` is expected to throw the same code.
  */
-export function indexFunctionOf(
+export function parseIndexDefinition(
   what: string,
   given: unknown,
   checkFunction: (what: string, run: unknown) => void,
@@ -29,7 +29,7 @@ export function indexFunctionOf(
   }
   const { version, value } = checkOptionsObject(given, what, ["version", "value"]);
   if (!Number.isSafeInteger(version) || Number(version) < 1) {
-    throw invalid(`${what}.version is ${describeWithoutContent(version)}, expected a whole number from 1`);
+    throw invalidArgument(`${what}.version is ${describeWithoutContent(version)}, expected a whole number from 1`);
   }
   checkFunction(`${what}.value`, value);
   // Wrap the application's function instead of adding properties to it, because several indexes may share it.
@@ -37,7 +37,10 @@ export function indexFunctionOf(
 }
 
 /** Returns the index's own version (0 if it has none), and the function that the application wrote. */
-export function partsOfIndex(index: IndexFunction): { readonly version: number; readonly value: IndexFunction } {
+export function indexVersionAndFunction(index: IndexFunction): {
+  readonly version: number;
+  readonly value: IndexFunction;
+} {
   const { version, value } = Object(index);
   return typeof version === "number" && typeof value === "function" ? { version, value } : { version: 0, value: index };
 }

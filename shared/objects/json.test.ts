@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { valueFromJson, valueToJson } from "./json.js";
-import { DEPTH_MAX } from "./value.js";
+import { VALUE_DEPTH_MAX } from "./value.js";
 import { decodeWatchQuery } from "./watch-codec.js";
 
 const SEEDED = { seed: 1, numRuns: 1000 };
@@ -75,7 +75,7 @@ test("JSON that cannot be read exactly as written is rejected with its position"
 
 test("the most deeply nested state survives a round trip through a line of an export", () => {
   let state: unknown = 1n;
-  for (let level = 0; level < DEPTH_MAX; level++) state = new Map([[level, state]]);
+  for (let level = 0; level < VALUE_DEPTH_MAX; level++) state = new Map([[level, state]]);
   assert.deepEqual(valueFromJson(valueToJson({ state }), "line"), { state });
 });
 

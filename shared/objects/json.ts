@@ -10,12 +10,12 @@
  * object.
  */
 
-import { escapeJson, parseJson } from "../codec/json-text.js";
+import { escapeJsonForDisplay, parseJsonStrictly } from "../codec/json-text.js";
 import { errorText } from "../errors.js";
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
-import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
-import { isDate, isDictionary, isMap, isSet, millisecondsOf } from "./value-kinds.js";
+import { isPlain, type PlainObject, VALUE_DEPTH_MAX } from "./value.js";
+import { hasNullPrototype, isDate, isMap, isSet, millisecondsOf } from "./value-kinds.js";
 
 /** Each tag, with a description of its valid content for error messages. */
 const TAGS: ReadonlyMap<string, string> = new Map([
@@ -39,7 +39,7 @@ const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\d)[T ](\d\d:\d\d:\d\d)(?:\.(\d+))?(?
  * Maximum nesting depth when parsing. A line of an export wraps a value in up to five more levels, as in
  * `collections.name.rows[0].value`. The depth of the value itself is checked when it is encoded.
  */
-const LEVELS_MAX = DEPTH_MAX + 5;
+const LEVELS_MAX = VALUE_DEPTH_MAX + 5;
 /** Maximum nesting depth of the JSON. One level of a Map takes three levels in JSON: the tag, the list and the pair. */
 const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
 
@@ -48,7 +48,7 @@ class WrongValue extends Error {}
 
 /** Writes a state, argument or answer as one line of JSON. */
 export function valueToJson(value: unknown): string {
-  return escapeJson(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value));
+  return escapeJsonForDisplay(isOrdinaryJson(value) ? JSON.stringify(value) : jsonOf(value));
 }
 
 /** True if `JSON.stringify`, which is much faster, returns the same text as `jsonOf`. */
@@ -58,7 +58,7 @@ function isOrdinaryJson(value: unknown): boolean {
   if (value === null) return true;
   if ("toJSON" in value) return false;
   const isList = Array.isArray(value);
-  if (!isList && (!isPlain(value) || isDictionary(value) || tagOf(value) !== undefined)) return false;
+  if (!isList && (!isPlain(value) || hasNullPrototype(value) || tagOf(value) !== undefined)) return false;
   for (const item of isList ? value : Object.values(value)) if (!isOrdinaryJson(item)) return false;
   return true;
 }
@@ -75,7 +75,7 @@ function jsonOf(value: unknown): string {
   }
   if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? "null" : `{"$object":"${isoOf(value)}"}`;
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
-  if (isDictionary(value)) return `{"$object":${list(Object.entries(value))}}`;
+  if (hasNullPrototype(value)) return `{"$object":${list(Object.entries(value))}}`;
   const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
   return tagOf(value) === undefined ? `{${properties.join(",")}}` : `{"$object":{${properties.join(",")}}}`;
 }
@@ -87,13 +87,13 @@ function jsonOf(value: unknown): string {
  */
 export function valueFromJson(text: string, what: string): unknown {
   try {
-    return revive(parseJson(text, JSON_LEVELS_MAX), []);
+    return revive(parseJsonStrictly(text, JSON_LEVELS_MAX), []);
   } catch (error) {
-    throw invalid(`${what}${error instanceof WrongValue ? "" : " is not valid JSON"}: ${errorText(error)}`);
+    throw invalidArgument(`${what}${error instanceof WrongValue ? "" : " is not valid JSON"}: ${errorText(error)}`);
   }
 }
 
-function tagOf(value: Plain): string | undefined {
+function tagOf(value: PlainObject): string | undefined {
   const keys = Object.keys(value);
   return keys.length === 1 ? keys.find((key) => TAGS.has(key)) : undefined;
 }
@@ -103,7 +103,7 @@ function tagOf(value: Plain): string | undefined {
  * value to this value. Plain objects in `json` are changed in place.
  */
 function revive(json: unknown, path: unknown[]): unknown {
-  if (path.length > LEVELS_MAX) throw new Error(`it is nested deeper than ${DEPTH_MAX} levels`);
+  if (path.length > LEVELS_MAX) throw new Error(`it is nested deeper than ${VALUE_DEPTH_MAX} levels`);
   const inner = (item: unknown, key: unknown): unknown => {
     path.push(key);
     const value = revive(item, path);

@@ -47,23 +47,23 @@ export interface EffectCallMessage extends Message {
  */
 export function writeEffectCallMessage(w: ValueWriter, message: EffectCallMessage): ValueWriter {
   const { origin, from } = message;
-  writeMessage(w, message);
+  writeObjectMessage(w, message);
   if (origin !== undefined || from !== undefined) w.varint(origin?.incarnation ?? 0).varint(origin?.taskId ?? 0);
   return from === undefined ? w : w.varint(from);
 }
 
 export function readEffectCallMessage(r: ValueReader): EffectCallMessage {
-  const message = readMessage(r);
+  const message = readObjectMessage(r);
   if (r.isAtEnd) return message;
   const origin = { incarnation: r.varint(), taskId: r.varint() };
   return { ...message, ...(origin.incarnation > 0 && { origin }), ...(!r.isAtEnd && { from: r.varint() }) };
 }
 
-export function writeMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {
+export function writeObjectMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {
   return w.text(type).text(key).text(name).blob(args);
 }
 
-export function readMessage(r: ValueReader): Message {
+export function readObjectMessage(r: ValueReader): Message {
   const [type, key, name, args] = [r.text(), r.text(), r.text(), r.blob()];
   return { type, key, name, args: args.length === 0 ? NOTHING : new Uint8Array(args) };
 }

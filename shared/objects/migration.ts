@@ -2,7 +2,7 @@
  * Lets an application write `migrate` as steps, one for each version. A definition stores the steps as a single
  * function, so hosts only ever handle a function.
  */
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { describeWithoutContent } from "./order.js";
 import { detectThenable } from "./schemas.js";
 import { isPlain } from "./value.js";
@@ -18,14 +18,17 @@ type Migrate = (value: unknown, from: number, owner: unknown) => unknown;
 /**
  * Returns `migrate` as one function, whether it was given as a function or as steps. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function migrationOf(what: string, given: unknown): Migrate {
+export function parseMigration(what: string, given: unknown): Migrate {
   if (typeof given === "function") return given as Migrate;
   if (!isPlain(given))
-    throw invalid(`${what} is ${describeWithoutContent(given)}, expected a function, or steps: { 2: (old) => … }`);
+    throw invalidArgument(
+      `${what} is ${describeWithoutContent(given)}, expected a function, or steps: { 2: (old) => … }`,
+    );
   const steps = Object.entries(given).map(([name, run]) => {
     const version = /^[1-9]\d*$/.test(name) ? Number(name) : 0;
-    if (version < 2) throw invalid(`${what} has a step "${name}", expected the version that it converts to, from 2`);
-    if (typeof run !== "function") throw invalid(`step ${name} of ${what} must be a function`);
+    if (version < 2)
+      throw invalidArgument(`${what} has a step "${name}", expected the version that it converts to, from 2`);
+    if (typeof run !== "function") throw invalidArgument(`step ${name} of ${what} must be a function`);
     return { version, run };
   });
   steps.sort((a, b) => a.version - b.version);
@@ -35,7 +38,7 @@ export function migrationOf(what: string, given: unknown): Migrate {
       if (version <= from) continue;
       value = run(value, owner);
       if (value === undefined || detectThenable(value))
-        throw invalid(`step ${version} of ${what} must be synchronous, and return the converted value`);
+        throw invalidArgument(`step ${version} of ${what} must be synchronous, and return the converted value`);
     }
     return value;
   };
@@ -48,5 +51,6 @@ export function migrationOf(what: string, given: unknown): Migrate {
 /** Throws if a migration step converts to a version that is higher than `version`, the version of the object type. */
 export function checkMigrationSteps(what: string, migrate: unknown, version: number): void {
   const last: number = Object(migrate)[VERSIONS]?.at(-1) ?? 0;
-  if (last > version) throw invalid(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);
+  if (last > version)
+    throw invalidArgument(`${what} has a step ${last}, but "version" is ${version}: raise it to ${last}`);
 }

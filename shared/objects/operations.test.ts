@@ -2,13 +2,18 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MalformedError } from "../codec/bytes.js";
 import { isOpError } from "../errors.js";
-import { OPERATIONS, type OperationSpec, operationCall, operationSpec } from "./operations.js";
+import {
+  encodeShardOperationCall,
+  SHARD_OPERATIONS,
+  type ShardOperationSpec,
+  shardOperationSpec,
+} from "./operations.js";
 import { encodeValue } from "./value.js";
 
-const SPECS: [string, OperationSpec][] = Object.entries(OPERATIONS);
+const SPECS: [string, ShardOperationSpec][] = Object.entries(SHARD_OPERATIONS);
 
 test("only operations that check authorize or reveal nothing are open to role data and to browser clients", () => {
-  const namesWith = (has: (spec: OperationSpec) => boolean) =>
+  const namesWith = (has: (spec: ShardOperationSpec) => boolean) =>
     SPECS.filter(([, spec]) => has(spec)).map(([name]) => name);
   assert.deepEqual(
     namesWith(({ role }) => role === "data"),
@@ -22,12 +27,12 @@ test("only operations that check authorize or reveal nothing are open to role da
     namesWith(({ isOpenToBrowsers }) => isOpenToBrowsers === true),
     ["follow", "exists"],
   );
-  for (const name of ["", "constructor", "__proto__"]) assert.equal(operationSpec(name), undefined);
+  for (const name of ["", "constructor", "__proto__"]) assert.equal(shardOperationSpec(name), undefined);
 });
 
 test("the call of an effect arrives as it was sent", () => {
   const message = { type: "room", key: "a", name: "add", args: new Uint8Array([1, 2]) };
-  assert.deepEqual(OPERATIONS.inside.parse(operationCall(1, "inside", message).args), message);
+  assert.deepEqual(SHARD_OPERATIONS.inside.parse(encodeShardOperationCall(1, "inside", message).args), message);
 });
 
 test("the parsers refuse wrong fields, and cut or changed bytes, only with typed errors", () => {

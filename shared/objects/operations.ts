@@ -1,38 +1,38 @@
 /**
  * The operations on a whole shard of objects, such as export, import and status: their arguments, their results, and
- * the table `OPERATIONS`. (They are unrelated to the masters' multi-step operations.)
+ * the table `SHARD_OPERATIONS`. (They are unrelated to the masters' multi-step operations.)
  *
  * To add an operation, add an entry to that table. Clients can then call it with type checking, the gRPC service
  * enforces its role, and the compiler requires a handler for it in nodehost/objects/admin/shard-operations.ts.
  */
 
 import { errorText } from "../errors.js";
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { LIMITS } from "../limits.js";
 import type { ShardId } from "../types/ids.js";
 import type { ChangedObject, ChangeLogStatus, ChangesPage, ChangesRequest, RemovedObject } from "./changes.js";
 import type { Row } from "./collection.js";
 import { checkWholeNumber } from "./collection.js";
 import { FOLLOW_LAST_ROWS_MAX } from "./cursor.js";
-import { checkKey } from "./define.js";
+import { checkObjectKey } from "./define.js";
 import { parseBacklogRequest } from "./feed-backlog.js";
 import type { FindRequest, FoundPage } from "./find.js";
-import { PAGE_HITS } from "./find.js";
+import { FIND_PAGE_HITS_MAX } from "./find.js";
 import type { FollowedCollection, FollowedPage, FollowPageRequest } from "./follow.js";
 import type { ImportId, ImportMode, ImportPageResult, ImportState } from "./imports.js";
 import { type EffectCallMessage, readEffectCallMessage, writeEffectCallMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
-import { type ObjectAnswer, OPERATION_TYPE } from "./port.js";
+import { type ObjectAnswer, SHARD_OPERATION_TYPE } from "./port.js";
 import {
+  type ForwardedAttemptsResult,
   type FreezeResult,
-  type InheritedAttempts,
   parseRetireStepRequest,
   parseSplitStepRequest,
   type RetireStepRequest,
   type SplitStepRequest,
 } from "./split.js";
-import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
+import { decodeValue, encodeValue, isPlain, type PlainObject, ValueReader, ValueWriter } from "./value.js";
 
 /**
  * One object, as it is exported and imported. The rows of a large collection come before the object's own record, in
@@ -431,7 +431,7 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
 };
 
 /** A page of the failing alarms, messages, timers and effects of a shard. `count` is their total number. */
-export interface FailingPage {
+export interface FailingTasksPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
   /**
@@ -551,12 +551,12 @@ export type EncodedInspection = Omit<
  * Maximum number of outcomes in one log entry, because an outcome's position in the entry is one byte. An outcome is
  * the change to one object, such as the change made by consecutive commands or by an imported record.
  */
-export const OUTCOMES_MAX = 255;
+export const OUTCOMES_PER_ENTRY_MAX = 255;
 /**
  * The limits at which a page of an export or import ends. `records` is one less than the maximum number of outcomes in
  * a log entry, because an import needs one outcome for each record and one more for its answer.
  */
-export const EXPORT_PAGE_LIMITS = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1, rows: 4_096 } as const;
+export const EXPORT_PAGE_LIMITS = { bytes: 256 * 1024, records: OUTCOMES_PER_ENTRY_MAX - 1, rows: 4_096 } as const;
 
 /** Selects alarms, messages, timers and effects. A field that is left out matches every task. */
 export interface TaskSelection {
@@ -633,7 +633,7 @@ export interface ImportPage {
 }
 
 /** The description of one shard operation, which clients, the gRPC service and hosts share. */
-export interface OperationSpec<Argument = unknown, Result = unknown> {
+export interface ShardOperationSpec<Argument = unknown, Result = unknown> {
   /**
    * The role that the caller needs. Ordinary clients have the role `data`. So choose `data` only for an operation that
    * the object's `authorize` checks, or that reveals nothing.
@@ -665,7 +665,7 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   readonly result?: Result;
 }
 
-function operation<Argument, Result>(spec: OperationSpec<Argument, Result>): OperationSpec<Argument, Result> {
+function operation<Argument, Result>(spec: ShardOperationSpec<Argument, Result>): ShardOperationSpec<Argument, Result> {
   return spec;
 }
 
@@ -676,7 +676,7 @@ type After<Key = string> = { readonly after: Key | undefined };
  * All shard operations. Their names are part of the wire protocol. A host that does not know an operation answers with
  * the error reason `unknownOperation`.
  */
-export const OPERATIONS = {
+export const SHARD_OPERATIONS = {
   /** Returns the name under which the host has authenticated the caller. */
   caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
   /**
@@ -724,7 +724,7 @@ export const OPERATIONS = {
    * from which this shard was split, directly or through several splits. A claim records that a host is running the
    * attempt. The argument is an encoded log entry that contains the claims and results.
    */
-  attempts: operation<Uint8Array, InheritedAttempts>({ role: "admin", level: 4, parse: parseDelivery }),
+  attempts: operation<Uint8Array, ForwardedAttemptsResult>({ role: "admin", level: 4, parse: parseDelivery }),
 
   status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
   /**
@@ -749,7 +749,7 @@ export const OPERATIONS = {
     role: "admin",
     parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
   }),
-  failing: operation<TaskSelection, FailingPage>({ role: "admin", parse: fields((given) => given) }),
+  failing: operation<TaskSelection, FailingTasksPage>({ role: "admin", parse: fields((given) => given) }),
   amend: operation<TaskRepairRequest, TaskRepairPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
 
   /** Exports the next page of the objects of one type. An empty page ends the export. */
@@ -956,47 +956,58 @@ export const OPERATIONS = {
 } as const;
 
 /** The name of an operation on a whole shard of objects, such as "export". */
-export type OperationName = keyof typeof OPERATIONS;
+export type ShardOperationName = keyof typeof SHARD_OPERATIONS;
 
 /** The argument and the result of each operation. */
-export type Operations = {
-  readonly [Name in OperationName]: (typeof OPERATIONS)[Name] extends OperationSpec<infer Argument, infer Result>
+export type ShardOperationSignatures = {
+  readonly [Name in ShardOperationName]: (typeof SHARD_OPERATIONS)[Name] extends ShardOperationSpec<
+    infer Argument,
+    infer Result
+  >
     ? readonly [Argument, Result]
     : never;
 };
 
 /** A function that calls the operation `name` on a shard, and resolves to its decoded result. */
-export type CallShardOperation = <Name extends OperationName>(
+export type CallShardOperation = <Name extends ShardOperationName>(
   shardId: ShardId,
   name: Name,
-  argument: Operations[Name][0],
-) => Promise<Operations[Name][1]>;
+  argument: ShardOperationSignatures[Name][0],
+) => Promise<ShardOperationSignatures[Name][1]>;
 
 /** Returns the description of an operation, or undefined if this version does not know the name. */
-export function operationSpec(name: string): OperationSpec | undefined {
-  return Object.hasOwn(OPERATIONS, name) ? OPERATIONS[name as OperationName] : undefined;
+export function shardOperationSpec(name: string): ShardOperationSpec | undefined {
+  return Object.hasOwn(SHARD_OPERATIONS, name) ? SHARD_OPERATIONS[name as ShardOperationName] : undefined;
 }
 
 /** Encodes a shard operation and its argument as an `ObjectCall`. */
-export function operationCall<Name extends OperationName>(
+export function encodeShardOperationCall<Name extends ShardOperationName>(
   shardId: ShardId,
   name: Name,
-  argument: Operations[Name][0],
+  argument: ShardOperationSignatures[Name][0],
 ): ObjectCall {
-  const spec: OperationSpec = OPERATIONS[name];
-  return { shardId, type: OPERATION_TYPE, key: "", name, args: spec.encode?.(argument) ?? encodeValue(argument, name) };
+  const spec: ShardOperationSpec = SHARD_OPERATIONS[name];
+  return {
+    shardId,
+    type: SHARD_OPERATION_TYPE,
+    key: "",
+    name,
+    args: spec.encode?.(argument) ?? encodeValue(argument, name),
+  };
 }
 
 /** Returns a function that calls operations through `send`, and decodes their results. */
-export function createOperationCaller(send: (call: ObjectCall) => Promise<ObjectAnswer>): CallShardOperation {
+export function createShardOperationCaller(send: (call: ObjectCall) => Promise<ObjectAnswer>): CallShardOperation {
   return async (shardId, name, argument) =>
-    decodeValue((await send(operationCall(shardId, name, argument))).value) as Operations[typeof name][1];
+    decodeValue(
+      (await send(encodeShardOperationCall(shardId, name, argument))).value,
+    ) as ShardOperationSignatures[typeof name][1];
 }
 
 /**
  * Returns a parser that decodes an argument, and passes its fields to `read`. A non-object counts as having no fields.
  */
-function fields<Argument>(read: (given: Plain) => Argument): (args: Uint8Array) => Argument {
+function fields<Argument>(read: (given: PlainObject) => Argument): (args: Uint8Array) => Argument {
   return (args) => {
     const value = decodeValue(args);
     return read(isPlain(value) ? value : {});
@@ -1013,28 +1024,28 @@ function nameOf(value: unknown): string {
 }
 
 function list<Item>(value: unknown, what: string): readonly Item[] {
-  if (!Array.isArray(value)) throw invalid(`${what} must be a list`);
+  if (!Array.isArray(value)) throw invalidArgument(`${what} must be a list`);
   return value;
 }
 
-function objectNameOf({ type, key }: Plain): ObjectName {
+function objectNameOf({ type, key }: PlainObject): ObjectName {
   return { type: nameOf(type), key: nameOf(key) };
 }
 
 type KeyPage = After & { readonly type: string; readonly prefix?: string };
 
-function keyPageOf({ type, after, prefix }: Plain): KeyPage {
+function keyPageOf({ type, after, prefix }: PlainObject): KeyPage {
   return { type: nameOf(type), after: text(after), prefix: nameOf(prefix) };
 }
 
 function pageOf<Item>(given: unknown): readonly Item[] {
   const records = list<Item>(given, "the records of an import");
-  if (records.length > OUTCOMES_MAX)
-    throw invalid(`a page of an import has ${records.length} records, at most ${OUTCOMES_MAX}`);
+  if (records.length > OUTCOMES_PER_ENTRY_MAX)
+    throw invalidArgument(`a page of an import has ${records.length} records, at most ${OUTCOMES_PER_ENTRY_MAX}`);
   return records;
 }
 
-function importPageOf({ records, replace, mode }: Plain): ImportPage {
+function importPageOf({ records, replace, mode }: PlainObject): ImportPage {
   return {
     records: pageOf(records),
     replace: replace === true,
@@ -1042,30 +1053,31 @@ function importPageOf({ records, replace, mode }: Plain): ImportPage {
   };
 }
 
-function importIdOf({ key, checksum }: Plain): ImportId {
-  checkKey(key);
+function importIdOf({ key, checksum }: PlainObject): ImportId {
+  checkObjectKey(key);
   return { key, checksum: checkWholeNumber(checksum, "the checksum of an import") };
 }
 
 function progressOf(given: unknown): string {
   if (typeof given === "string" && /^[ -~]{0,64}$/.test(given)) return given;
-  throw invalid("the progress of an import must be a string of at most 64 ASCII characters");
+  throw invalidArgument("the progress of an import must be a string of at most 64 ASCII characters");
 }
 
-function repairOf(given: Plain): TaskRepairRequest {
+function repairOf(given: PlainObject): TaskRepairRequest {
   const { action, type, key, name } = given;
   const isAction = ["retry", "drop", "dropAll", "dropGivenUp", "remove"].some((known) => known === action);
   const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
-  if (isAction && isNamed && (action === "retry" || type !== undefined)) return given as Plain & TaskRepairRequest;
-  throw invalid("drop and remove need a type of objects, and type, key and name must be strings");
+  if (isAction && isNamed && (action === "retry" || type !== undefined))
+    return given as PlainObject & TaskRepairRequest;
+  throw invalidArgument("drop and remove need a type of objects, and type, key and name must be strings");
 }
 
 type Hold = { readonly id: string; readonly forMs: number };
 const HOLD_MAX_MS = 3_600_000;
 
-function holdOf({ id, forMs = 0 }: Plain): Hold {
+function holdOf({ id, forMs = 0 }: PlainObject): Hold {
   if (typeof id === "string" && typeof forMs === "number" && forMs >= 0 && forMs <= HOLD_MAX_MS) return { id, forMs };
-  throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
+  throw invalidArgument(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
 }
 
 function parseBound(args: Uint8Array): number | true {
@@ -1076,14 +1088,14 @@ function parseBound(args: Uint8Array): number | true {
 function parseDelivery(args: Uint8Array): Uint8Array {
   const entry = decodeValue(args);
   if (entry instanceof Uint8Array) return entry;
-  throw invalid("the argument of deliver and attempts must be a Uint8Array with an encoded log entry");
+  throw invalidArgument("the argument of deliver and attempts must be a Uint8Array with an encoded log entry");
 }
 
 function parseInside(args: Uint8Array): EffectCallMessage {
   try {
     return readEffectCallMessage(new ValueReader(args));
   } catch {
-    throw invalid("the call of an effect cannot be read");
+    throw invalidArgument("the call of an effect cannot be read");
   }
 }
 
@@ -1091,28 +1103,31 @@ function parseInside(args: Uint8Array): EffectCallMessage {
  * Decodes the request of `find` or `follow`. Any caller with the role `data` can send these requests, so the bytes may
  * be anything. Even bytes that cannot be decoded are reported as an invalid argument.
  */
-function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
-  let given: Plain;
+function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): PlainObject {
+  let given: PlainObject;
   try {
     given = fields((plain) => plain)(args);
   } catch (error) {
-    throw invalid(`the request of find or follow cannot be read: ${errorText(error)}`);
+    throw invalidArgument(`the request of find or follow cannot be read: ${errorText(error)}`);
   }
   const names = [...texts, ...optionalTexts.filter((name) => given[name] !== undefined)];
   const wrong = names.find((name) => typeof given[name] !== "string");
-  if (wrong !== undefined) throw invalid(`${wrong} of find or follow must be a string`);
+  if (wrong !== undefined) throw invalidArgument(`${wrong} of find or follow must be a string`);
   return given;
 }
 
 function parseFind(args: Uint8Array): FindRequest {
   const given = readerFields(args, ["type", "index"], ["from", "to", "query"]);
-  const limit = checkWholeNumber(given["limit"], "the size of a page", PAGE_HITS);
-  return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
+  const limit = checkWholeNumber(given["limit"], "the size of a page", FIND_PAGE_HITS_MAX);
+  return { ...(given as PlainObject & FindRequest), reverse: given["reverse"] === true, limit };
 }
 
 function parseFollow(args: Uint8Array): FollowPageRequest {
   const given = readerFields(args, ["type", "key", "collection"]);
-  checkKey(given["key"]);
+  checkObjectKey(given["key"]);
   if (given["last"] !== undefined) checkWholeNumber(given["last"], "last of follow", FOLLOW_LAST_ROWS_MAX);
-  return { ...(given as Plain & FollowedCollection), after: checkWholeNumber(given["after"] ?? 0, "after of follow") };
+  return {
+    ...(given as PlainObject & FollowedCollection),
+    after: checkWholeNumber(given["after"] ?? 0, "after of follow"),
+  };
 }

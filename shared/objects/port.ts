@@ -128,10 +128,10 @@ export interface ObjectListing {
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
 /**
- * The key of a method of an object shard's state machine. The method returns the shard's `SplitLoad`: the figures that,
- * together with the shard's size, determine what a split would cost.
+ * The key of a method of an object shard's state machine. The method returns the shard's `SplitCostFactors`: the
+ * figures that, together with the shard's size, determine what a split would cost.
  */
-export const SPLIT_LOAD = Symbol.for("drumline.splitLoad");
+export const SPLIT_LOAD_METHOD = Symbol.for("drumline.splitLoad");
 
 /** Options of `ObjectCalls.watch`: where to resume and who the caller is, besides the time limit and cancellation. */
 export interface ObjectWatchOptions extends ObjectCallOptions {
@@ -165,7 +165,7 @@ export interface ObjectCalls {
 }
 
 /** The value of `type` in a call of a shard operation (operations.ts). No real object type has an empty name. */
-export const OPERATION_TYPE = "";
+export const SHARD_OPERATION_TYPE = "";
 
 /**
  * The prefix of the object type in a call or watch that a web server makes on behalf of a user. The sender needs the
@@ -178,8 +178,8 @@ export const BROWSER_TYPE_PREFIX = "@";
 export const CALLER_CHARS_MAX = 256;
 
 /** True if the call addresses the whole shard, as an export or import does (operations.ts), and not one object. */
-export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
-  return type === OPERATION_TYPE;
+export function isShardOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
+  return type === SHARD_OPERATION_TYPE;
 }
 
 /** Returns the type name without the prefix `BROWSER_TYPE_PREFIX`, or undefined if it does not have that prefix. */

@@ -3,7 +3,7 @@
  * another keyspace, and after a restore or `recover`.
  */
 import { hex32 } from "../codec/mix.js";
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { describeWithoutContent } from "./order.js";
 import { isPlain } from "./value.js";
 
@@ -22,7 +22,7 @@ export function hasIfRevision(record: unknown): boolean {
 /** Throws DL_ERR_INVALID_ARGUMENT unless `revision` has the form that `revisionText` returns. */
 export function checkRevision(revision: unknown, what: string): void {
   if (typeof revision === "string" && /^\d+-[0-9a-f]{8}$/.test(revision)) return;
-  throw invalid(
+  throw invalidArgument(
     `ifRevision of ${what} is ${describeWithoutContent(revision)}, expected the revision of an export with revisions, such as "17-5d41402a"`,
   );
 }

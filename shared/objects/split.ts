@@ -1,9 +1,9 @@
 /** The requests with which masters drive the split of an object shard (docs/internals/splitting.md). */
 
-import { SLOTS } from "../codec/slots.js";
-import { invalid } from "../input/arguments.js";
+import { KEYSPACE_SLOT_COUNT } from "../codec/slots.js";
+import { invalidArgument } from "../input/arguments.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
-import type { Plain } from "./value.js";
+import type { PlainObject } from "./value.js";
 
 /**
  * A request that belongs to one split. Split ids increase from 1. A request for a split that has ended has no effect.
@@ -40,23 +40,25 @@ export interface FreezeResult {
  * The answer to the shard operation `attempts`, which forwards the claims and results of effect attempts that began
  * before a split. A claim records that a host is running the attempt.
  */
-export interface InheritedAttempts {
+export interface ForwardedAttemptsResult {
   /** False if the claims and results must be sent again, because a shard that should get them is frozen by a split. */
   readonly isApplied: boolean;
   /** The task ids of the effects whose claims are still valid. */
   readonly running: readonly number[];
 }
 
-export function parseSplitStepRequest({ splitId }: Plain): SplitStepRequest {
+export function parseSplitStepRequest({ splitId }: PlainObject): SplitStepRequest {
   if (isPositive(splitId)) return { splitId };
-  throw invalid("the id of a split must be a whole number from 1");
+  throw invalidArgument("the id of a split must be a whole number from 1");
 }
 
-export function parseRetireStepRequest(given: Plain): RetireStepRequest {
+export function parseRetireStepRequest(given: PlainObject): RetireStepRequest {
   const list: readonly unknown[] = Array.isArray(given["children"]) ? given["children"] : [];
   const children = list.map((child) => ({ shardId: Object(child).shardId, firstSlot: Object(child).firstSlot }));
   if (areValidChildShards(children)) return { ...parseSplitStepRequest(given), children };
-  throw invalid(`a split has two children, with different shard ids and rising first slots below ${SLOTS}`);
+  throw invalidArgument(
+    `a split has two children, with different shard ids and rising first slots below ${KEYSPACE_SLOT_COUNT}`,
+  );
 }
 
 export function areValidChildShards(children: readonly ChildShard[]): boolean {
@@ -64,7 +66,7 @@ export function areValidChildShards(children: readonly ChildShard[]): boolean {
   if (low === undefined || high === undefined || children.length > 2) return false;
   const isValid = ({ shardId, firstSlot }: ChildShard) => isPositive(shardId) && isSafeUint(firstSlot);
   if (!children.every(isValid)) return false;
-  return low.shardId !== high.shardId && low.firstSlot < high.firstSlot && high.firstSlot < SLOTS;
+  return low.shardId !== high.shardId && low.firstSlot < high.firstSlot && high.firstSlot < KEYSPACE_SLOT_COUNT;
 }
 
 function isPositive(value: unknown): value is number {

@@ -8,9 +8,9 @@ import { isDeepStrictEqual, types } from "node:util";
 import { isBytes } from "../kinds.js";
 
 /** A plain object, whose properties have not been validated. */
-export type Plain = Record<string, unknown>;
+export type PlainObject = Record<string, unknown>;
 /** A plain object or an array: the parts of a state that are changed in place. */
-export type StateContainer = Plain | unknown[];
+export type StateContainer = PlainObject | unknown[];
 
 /** What the encoding of a value would lose. */
 export interface EncodingLoss {
@@ -29,7 +29,7 @@ const STEPS_SHOWN = 5;
 const STEP_CHARS_MAX = 40;
 
 /** True for a plain object of any realm, and for an object without a prototype. */
-export function isPlain(value: unknown): value is Plain {
+export function isPlain(value: unknown): value is PlainObject {
   if (typeof value !== "object" || value === null) return false;
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === Object.prototype || prototype === null) return true;
@@ -37,7 +37,7 @@ export function isPlain(value: unknown): value is Plain {
 }
 
 /** True for an object without a prototype, as `Object.create(null)` makes it. */
-export function isDictionary(value: object): boolean {
+export function hasNullPrototype(value: object): boolean {
   return Object.getPrototypeOf(value) === null;
 }
 

@@ -16,28 +16,28 @@
 import { isAscii } from "node:buffer";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
-import { invalid } from "../input/arguments.js";
+import { invalidArgument } from "../input/arguments.js";
 import { isBytes } from "../kinds.js";
 import { EMPTY_LIST } from "../lazy-list.js";
-import { FEATURE_LEVEL, levelNeededMessage, shardSupports } from "../types/features.js";
+import { FEATURE_LEVEL_MAX, levelNeededMessage, shardSupports } from "../types/features.js";
 import {
   datesIn,
   findEncodingLoss,
   formatPropertyPath,
+  hasNullPrototype,
   isDate,
-  isDictionary,
   isMap,
   isPlain,
   isSet,
   millisecondsOf,
-  type Plain,
+  type PlainObject,
   type StateContainer,
 } from "./value-kinds.js";
 
-export { isPlain, type Plain, type StateContainer };
+export { isPlain, type PlainObject, type StateContainer };
 
 /** The first byte of an encoded value, which tells its kind. */
-export const Tag = {
+export const ValueTag = {
   Undefined: 0,
   Null: 1,
   False: 2,
@@ -60,7 +60,7 @@ export const Tag = {
 } as const;
 
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
-export const DEPTH_MAX = 100;
+export const VALUE_DEPTH_MAX = 100;
 /** Up to this length, a JavaScript loop writes a string faster than a native call does. */
 const SHORT_TEXT = 40;
 /** Up to this length, JavaScript code reads a string faster than a native call does. */
@@ -87,7 +87,7 @@ const ALLOWED =
   "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Date, Uint8Array, Map or Set";
 
 /** How a value is written. */
-export interface Encoding {
+export interface ValueEncoding {
   /**
    * If true, objects without a prototype (dictionaries) and holes in arrays are preserved. Only version 0.3 and later
    * can decode the result.
@@ -107,9 +107,9 @@ export interface Encoding {
 }
 
 /** The encoding for arguments, answers and messages, which may be sent to any version of Drumline. */
-export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
+export const PORTABLE_ENCODING: ValueEncoding = { exact: false, strict: false, draft: undefined };
 /** The encoding for stored states. A stored state contains only values that its shard's feature level allows. */
-export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
+export const EXACT_ENCODING: ValueEncoding = { exact: true, strict: false, draft: undefined };
 
 /**
  * True if a shard at this feature level preserves two things in its stored states: objects without a prototype, and
@@ -124,30 +124,35 @@ export function supportsExactValues(level: number): boolean {
  * Throws DL_ERR_INVALID_ARGUMENT with the path of a part that cannot be stored.
  */
 export function encodeValue(value: unknown, what: string): Uint8Array {
-  return encodeWith(value, what, PORTABLE);
+  return encodeWith(value, what, PORTABLE_ENCODING);
 }
 
 /**
  * Like `encodeValue`, with a given encoding. Parts that a shard at the feature level `level` cannot store are refused;
  * see `ValueWriter.begin`.
  */
-export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
+export function encodeWith(
+  value: unknown,
+  what: string,
+  encoding: ValueEncoding,
+  level = FEATURE_LEVEL_MAX,
+): Uint8Array {
   return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
 }
 
 /**
- * Takes a value in the `EXACT` encoding, and returns true if its `PORTABLE` encoding is certainly the same. The two
- * differ only in the tags Dictionary and Hole. This function searches for those tag bytes without decoding, so it may
- * return false for a portable value.
+ * Takes a value in the `EXACT_ENCODING` encoding, and returns true if its `PORTABLE_ENCODING` encoding is certainly the
+ * same. The two differ only in the tags Dictionary and Hole. This function searches for those tag bytes without
+ * decoding, so it may return false for a portable value.
  */
 export function isSurelyPortable(exact: Uint8Array): boolean {
   const { includes } = Uint8Array.prototype;
-  return !includes.call(exact, Tag.Dictionary) && !includes.call(exact, Tag.Hole);
+  return !includes.call(exact, ValueTag.Dictionary) && !includes.call(exact, ValueTag.Hole);
 }
 
 /** A quick check without decoding. False means that the encoded value certainly contains no Date. */
 export function mayHoldDate(bytes: Uint8Array): boolean {
-  return bytes.includes(Tag.Date);
+  return bytes.includes(ValueTag.Date);
 }
 
 /** True if the encoded value holds a Date. False for bytes that are not a valid value. */
@@ -165,7 +170,7 @@ export function holdsDate(bytes: Uint8Array): boolean {
  * path of the part that cannot be stored.
  */
 export function checkStorableAtLevel(bytes: Uint8Array, what: string, level: number): void {
-  if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT, level);
+  if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT_ENCODING, level);
 }
 
 /**
@@ -173,7 +178,7 @@ export function checkStorableAtLevel(bytes: Uint8Array, what: string, level: num
  * is a proxy. Throws DL_ERR_INVALID_ARGUMENT for values that a state cannot contain.
  */
 export function copyValue<Value>(value: Value): Value {
-  return decodeValue(encodeWith(value, "the value to copy", EXACT)) as Value;
+  return decodeValue(encodeWith(value, "the value to copy", EXACT_ENCODING)) as Value;
 }
 
 /** Decodes what `encodeValue` has encoded. Throws MalformedError for other bytes. */
@@ -190,7 +195,7 @@ export function decodeValue(bytes: Uint8Array): unknown {
  */
 export function checkStateRoot(state: unknown, what: string): StateContainer {
   if (isPlain(state) || Array.isArray(state)) return state;
-  throw invalid(`${what} must be a plain object or an array`);
+  throw invalidArgument(`${what} must be a plain object or an array`);
 }
 
 /** Reads a state. Throws MalformedError. */
@@ -206,7 +211,7 @@ export function readStateRoot(reader: ValueReader): StateContainer {
 export function skipStateRoot(reader: ValueReader): number {
   const start = reader.offset;
   const tag = reader.u8();
-  if (tag !== Tag.Object && tag !== Tag.Dictionary && tag !== Tag.Array)
+  if (tag !== ValueTag.Object && tag !== ValueTag.Dictionary && tag !== ValueTag.Array)
     throw new MalformedError("a state is not a plain object or an array");
   reader.seek(start);
   return reader.skipValue();
@@ -218,8 +223,8 @@ export class ValueWriter {
   #length = 0;
   #depth = 0;
   #what = "";
-  #encoding = PORTABLE;
-  #level = FEATURE_LEVEL;
+  #encoding = PORTABLE_ENCODING;
+  #level = FEATURE_LEVEL_MAX;
   readonly #bytesMax: number;
   /** The keys that lead from the outermost value to the value being written. */
   readonly #path: unknown[] = new Array(2);
@@ -236,7 +241,7 @@ export class ValueWriter {
    * Starts a new value. `what` names the value in error messages. For a value that goes into a Raft log, `level` must
    * be the shard's feature level, so that parts which the shard cannot store are refused.
    */
-  begin(what: string, encoding = PORTABLE, level = FEATURE_LEVEL): this {
+  begin(what: string, encoding = PORTABLE_ENCODING, level = FEATURE_LEVEL_MAX): this {
     this.#level = level;
     this.#what = what;
     this.#encoding = encoding;
@@ -292,9 +297,9 @@ export class ValueWriter {
     this.#bytes.writeUInt32LE(this.#length - start, start - 4);
   }
 
-  /** Enters an object or array. Throws if it is nested deeper than `DEPTH_MAX`. */
+  /** Enters an object or array. Throws if it is nested deeper than `VALUE_DEPTH_MAX`. */
   enter(owner: object): void {
-    if (this.#depth === DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels`);
+    if (this.#depth === VALUE_DEPTH_MAX) throw this.#refusal(`is nested deeper than ${VALUE_DEPTH_MAX} levels`);
     this.#owners[this.#depth] = owner;
     this.#depth += 1;
   }
@@ -402,10 +407,10 @@ export class ValueWriter {
     return true;
   }
 
-  /** Writes a stored state in the `EXACT` encoding, whichever encoding the writer uses for other values. */
+  /** Writes a stored state in the `EXACT_ENCODING` encoding, whichever encoding the writer uses for other values. */
   exact(state: StateContainer): this {
     const encoding = this.#encoding;
-    this.#encoding = EXACT;
+    this.#encoding = EXACT_ENCODING;
     this.value(state);
     this.#encoding = encoding;
     return this;
@@ -415,26 +420,26 @@ export class ValueWriter {
   element(list: readonly unknown[], index: number): this {
     const value = list[index];
     const isHole = value === undefined && this.#encoding.exact && !(index in list);
-    return isHole ? this.u8(Tag.Hole) : this.at(index).value(value);
+    return isHole ? this.u8(ValueTag.Hole) : this.at(index).value(value);
   }
 
   value(value: unknown): this {
     switch (typeof value) {
       case "undefined":
-        return this.u8(Tag.Undefined);
+        return this.u8(ValueTag.Undefined);
       case "boolean":
-        return this.u8(value ? Tag.True : Tag.False);
+        return this.u8(value ? ValueTag.True : ValueTag.False);
       case "number":
         return this.#number(value);
       case "string":
-        if (value.isWellFormed()) return this.u8(Tag.Text).text(value);
-        return this.u8(Tag.Text16).blob(Buffer.from(value, "utf16le"));
+        if (value.isWellFormed()) return this.u8(ValueTag.Text).text(value);
+        return this.u8(ValueTag.Text16).blob(Buffer.from(value, "utf16le"));
       case "bigint":
         return value < 0n
-          ? this.u8(Tag.NegativeBigInt).text((-value).toString(16))
-          : this.u8(Tag.BigInt).text(value.toString(16));
+          ? this.u8(ValueTag.NegativeBigInt).text((-value).toString(16))
+          : this.u8(ValueTag.BigInt).text(value.toString(16));
       case "object":
-        return value === null ? this.u8(Tag.Null) : this.#object(value);
+        return value === null ? this.u8(ValueTag.Null) : this.#object(value);
       default:
         throw this.#refusal(`is a ${typeof value}: ${ALLOWED}`);
     }
@@ -442,10 +447,10 @@ export class ValueWriter {
 
   #number(value: number): this {
     if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
-      return value < 0 ? this.u8(Tag.NegativeInteger).varint(-value) : this.u8(Tag.Integer).varint(value);
+      return value < 0 ? this.u8(ValueTag.NegativeInteger).varint(-value) : this.u8(ValueTag.Integer).varint(value);
     }
     if (!Number.isFinite(value)) throw this.#refusal(`is ${value}: ${ALLOWED}`);
-    this.u8(Tag.Number).#reserve(8);
+    this.u8(ValueTag.Number).#reserve(8);
     this.#length = this.#bytes.writeDoubleLE(value, this.#length);
     return this;
   }
@@ -456,7 +461,7 @@ export class ValueWriter {
     if (strict) this.checkWhole(value);
     if (Array.isArray(value)) this.#array(value);
     else if (isPlain(value)) this.#record(value);
-    else if (isBytes(value)) this.u8(Tag.Bytes).blob(value);
+    else if (isBytes(value)) this.u8(ValueTag.Bytes).blob(value);
     else if (isMap(value)) this.#map(value);
     else if (isSet(value)) this.#set(value);
     else if (isDate(value)) this.#date(millisecondsOf(value));
@@ -467,7 +472,7 @@ export class ValueWriter {
   #date(timeMs: number): void {
     if (Number.isNaN(timeMs)) throw this.#refusal("is an invalid Date: use a valid one, or null");
     if (!shardSupports(this.#level, "dates")) throw this.#refusal(levelNeededMessage("is a Date, which", "dates"));
-    this.u8(Tag.Date).#number(timeMs);
+    this.u8(ValueTag.Date).#number(timeMs);
   }
 
   /** Throws if encoding `value`, which is about to be written, would lose part of it, such as a getter. */
@@ -478,14 +483,14 @@ export class ValueWriter {
 
   #array(list: readonly unknown[]): void {
     const { length } = list;
-    this.u8(Tag.Array).varint(length).#reserve(length);
+    this.u8(ValueTag.Array).varint(length).#reserve(length);
     this.enter(list);
     for (let index = 0; index < length; index++) this.element(list, index);
     this.leave();
   }
 
   #set(values: ReadonlySet<unknown>): void {
-    this.u8(Tag.Set).varint(values.size).enter(values);
+    this.u8(ValueTag.Set).varint(values.size).enter(values);
     let index = 0;
     for (const value of values) {
       this.at(index).value(value);
@@ -494,9 +499,9 @@ export class ValueWriter {
     this.leave();
   }
 
-  #record(value: Plain): void {
+  #record(value: PlainObject): void {
     const keys = Object.keys(value);
-    const tag = this.#encoding.exact && isDictionary(value) ? Tag.Dictionary : Tag.Object;
+    const tag = this.#encoding.exact && hasNullPrototype(value) ? ValueTag.Dictionary : ValueTag.Object;
     this.u8(tag).varint(keys.length).enter(value);
     for (const key of keys) this.at(key).key(key).value(value[key]);
     this.leave();
@@ -510,7 +515,7 @@ export class ValueWriter {
   }
 
   #map(value: ReadonlyMap<unknown, unknown>): void {
-    this.u8(Tag.Map).varint(value.size).enter(value);
+    this.u8(ValueTag.Map).varint(value.size).enter(value);
     for (const [key, item] of value) this.at(key).value(key).value(item);
     this.leave();
   }
@@ -528,7 +533,7 @@ export class ValueWriter {
     // After "state", a path reads naturally as code: "state.items[2]". After a method's name, the path would look like
     // part of that name, so a few words are inserted before the path.
     const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
-    return invalid(`${this.#what}${gap}${place} ${text}`);
+    return invalidArgument(`${this.#what}${gap}${place} ${text}`);
   }
 }
 
@@ -670,31 +675,31 @@ export class ValueReader {
   value(): unknown {
     const tag = this.u8();
     switch (tag) {
-      case Tag.Undefined:
+      case ValueTag.Undefined:
         return undefined;
-      case Tag.Null:
+      case ValueTag.Null:
         return null;
-      case Tag.False:
+      case ValueTag.False:
         return false;
-      case Tag.True:
+      case ValueTag.True:
         return true;
-      case Tag.Number:
+      case ValueTag.Number:
         return this.#number();
-      case Tag.Integer:
+      case ValueTag.Integer:
         return this.varint();
-      case Tag.NegativeInteger:
+      case ValueTag.NegativeInteger:
         return -this.varint();
-      case Tag.Text:
+      case ValueTag.Text:
         return this.text();
-      case Tag.Text16:
+      case ValueTag.Text16:
         return Buffer.from(this.blob()).toString("utf16le");
-      case Tag.Bytes:
+      case ValueTag.Bytes:
         return new Uint8Array(this.blob());
-      case Tag.BigInt:
+      case ValueTag.BigInt:
         return this.#bigint();
-      case Tag.NegativeBigInt:
+      case ValueTag.NegativeBigInt:
         return -this.#bigint();
-      case Tag.Date:
+      case ValueTag.Date:
         return this.#date();
       default:
         return this.#container(tag);
@@ -716,11 +721,11 @@ export class ValueReader {
    */
   skipValue(depth = 0): number {
     const tag = this.u8();
-    if (tag === Tag.Text) return MIN_HEAP_BYTES.header + this.#skipText();
-    if (tag === Tag.Text16) return MIN_HEAP_BYTES.header + this.blob().length;
-    if (tag >= Tag.Array && tag <= Tag.Dictionary) return this.#skipContainer(tag, depth);
-    if (tag === Tag.Integer) this.varint();
-    else if (tag === Tag.Bytes) this.skipBlob();
+    if (tag === ValueTag.Text) return MIN_HEAP_BYTES.header + this.#skipText();
+    if (tag === ValueTag.Text16) return MIN_HEAP_BYTES.header + this.blob().length;
+    if (tag >= ValueTag.Array && tag <= ValueTag.Dictionary) return this.#skipContainer(tag, depth);
+    if (tag === ValueTag.Integer) this.varint();
+    else if (tag === ValueTag.Bytes) this.skipBlob();
     else {
       // All other kinds of values are small or rare, so they are simply decoded.
       this.#at -= 1;
@@ -740,14 +745,14 @@ export class ValueReader {
   }
 
   #skipContainer(tag: number, depth: number): number {
-    if (depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
-    const isRecord = tag === Tag.Object || tag === Tag.Dictionary;
+    if (depth === VALUE_DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${VALUE_DEPTH_MAX} levels`);
+    const isRecord = tag === ValueTag.Object || tag === ValueTag.Dictionary;
     const count = this.count();
     let bytes = MIN_HEAP_BYTES.container + MIN_HEAP_BYTES.part * count;
     for (let left = count; left > 0; left--) {
       if (isRecord) this.#skipKey();
-      else if (tag === Tag.Map) bytes += this.skipValue(depth + 1);
-      if (tag === Tag.Array && this.#bytes[this.#at] === Tag.Hole) this.#at += 1;
+      else if (tag === ValueTag.Map) bytes += this.skipValue(depth + 1);
+      if (tag === ValueTag.Array && this.#bytes[this.#at] === ValueTag.Hole) this.#at += 1;
       else bytes += this.skipValue(depth + 1);
     }
     return bytes;
@@ -767,7 +772,7 @@ export class ValueReader {
 
   #date(): Date {
     const tag = this.u8();
-    const sign = tag === Tag.Integer ? 1 : tag === Tag.NegativeInteger ? -1 : Number.NaN;
+    const sign = tag === ValueTag.Integer ? 1 : tag === ValueTag.NegativeInteger ? -1 : Number.NaN;
     const date = new Date(sign * this.varint());
     if (Number.isNaN(millisecondsOf(date))) throw new MalformedError("a Date in a value is invalid");
     return date;
@@ -780,14 +785,15 @@ export class ValueReader {
   }
 
   #container(tag: number): unknown {
-    if (this.#depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
+    if (this.#depth === VALUE_DEPTH_MAX)
+      throw new MalformedError(`a value is nested deeper than ${VALUE_DEPTH_MAX} levels`);
     this.#depth += 1;
     let value: unknown;
-    if (tag === Tag.Object) value = this.#record({});
-    else if (tag === Tag.Array) value = this.#array();
-    else if (tag === Tag.Dictionary) value = this.#record(Object.create(null));
-    else if (tag === Tag.Set) value = new Set(this.items(() => this.value()));
-    else if (tag === Tag.Map) value = new Map(this.items(() => [this.value(), this.value()]));
+    if (tag === ValueTag.Object) value = this.#record({});
+    else if (tag === ValueTag.Array) value = this.#array();
+    else if (tag === ValueTag.Dictionary) value = this.#record(Object.create(null));
+    else if (tag === ValueTag.Set) value = new Set(this.items(() => this.value()));
+    else if (tag === ValueTag.Map) value = new Map(this.items(() => [this.value(), this.value()]));
     else throw new MalformedError(`tag ${tag} of a value is unknown`);
     this.#depth -= 1;
     return value;
@@ -801,13 +807,13 @@ export class ValueReader {
 
   /** Reads one array element or hole, and appends it to `list`. */
   element(list: unknown[]): void {
-    if (this.#bytes[this.#at] === Tag.Hole) {
+    if (this.#bytes[this.#at] === ValueTag.Hole) {
       this.#at += 1;
       list.length += 1;
     } else list.push(this.value());
   }
 
-  #record(record: Plain): Plain {
+  #record(record: PlainObject): PlainObject {
     for (let left = this.count(); left > 0; left--) {
       const key = this.key();
       record[key] = this.value();

@@ -8,8 +8,8 @@
  */
 
 import { MalformedError } from "../codec/bytes.js";
-import { invalid } from "../input/arguments.js";
-import { readMessage, writeMessage } from "./message.js";
+import { invalidArgument } from "../input/arguments.js";
+import { readObjectMessage, writeObjectMessage } from "./message.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
@@ -21,14 +21,14 @@ const FROM_SERVER = 2;
 export function encodeWatchQuery(query: Query): Uint8Array {
   const { caller = "", needsSchema = false, isFromServer = false } = query;
   const origin = needsSchema ? NEEDS_SCHEMA : isFromServer ? FROM_SERVER : 0;
-  return writeMessage(new ValueWriter(), query).text(caller).u8(origin).finish();
+  return writeObjectMessage(new ValueWriter(), query).text(caller).u8(origin).finish();
 }
 
 /** Decodes a watched query. Throws DL_ERR_INVALID_ARGUMENT if the bytes are not a query of an object. */
 export function decodeWatchQuery(bytes: Uint8Array): Query {
   const r = new ValueReader(bytes);
   try {
-    const [message, caller, origin] = [readMessage(r), r.text() || undefined, r.u8()];
+    const [message, caller, origin] = [readObjectMessage(r), r.text() || undefined, r.u8()];
     return {
       ...message,
       caller,
@@ -36,7 +36,9 @@ export function decodeWatchQuery(bytes: Uint8Array): Query {
       ...(origin === FROM_SERVER && { isFromServer: true }),
     };
   } catch (error) {
-    throw error instanceof MalformedError ? invalid("this shard holds objects: watch one of their queries") : error;
+    throw error instanceof MalformedError
+      ? invalidArgument("this shard holds objects: watch one of their queries")
+      : error;
   }
 }
 

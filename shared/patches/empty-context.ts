@@ -8,7 +8,7 @@
  * during a request.
  */
 import { AsyncLocalStorage, AsyncResource } from "node:async_hooks";
-import { warnNoEffect } from "./no-effect.js";
+import { warnPatchIneffective } from "./no-effect.js";
 
 /**
  * An AsyncResource keeps its inherited stores under symbols with these names. Up to Node 22, each AsyncLocalStorage has
@@ -18,7 +18,7 @@ import { warnNoEffect } from "./no-effect.js";
 const INHERITED: readonly unknown[] = ["kResourceStore", "context_frame"];
 
 /** Returns an AsyncResource in whose scope every AsyncLocalStorage is empty. */
-export function emptyContext(): AsyncResource {
+export function createEmptyAsyncContext(): AsyncResource {
   const resource = new AsyncResource("drumline", { requireManualDestroy: true });
   for (const symbol of Object.getOwnPropertySymbols(resource)) {
     if (isInherited(symbol)) Reflect.set(resource, symbol, undefined);
@@ -31,7 +31,7 @@ export function emptyContext(): AsyncResource {
  * not affect the next.
  */
 export function inEmptyContext<T>(run: () => T): T {
-  const resource = emptyContext();
+  const resource = createEmptyAsyncContext();
   try {
     return resource.runInAsyncScope(run);
   } finally {
@@ -43,14 +43,15 @@ export function inEmptyContext<T>(run: () => T): T {
  * Checks that `inEmptyContext` works. Warns if it does not, which happens if this version of Node keeps the stores of
  * AsyncLocalStorage under other symbol names.
  */
-export function checkEmptyContext(): void {
+export function checkEmptyAsyncContext(): void {
   const probe = new AsyncLocalStorage<true>();
   // Up to Node 22, using a storage slows down all promises of the process, so avoid running the probe. In those
   // versions, the storage exposes its symbol as a field, so checking that symbol's name is enough.
   if (Object.values(probe).some(isInherited)) return;
   const leaks = probe.run(true, () => inEmptyContext(() => probe.getStore()));
   probe.disable();
-  if (leaks) warnNoEffect("Leaving async contexts", "commands and effects may see the AsyncLocalStorage of a caller");
+  if (leaks)
+    warnPatchIneffective("Leaving async contexts", "commands and effects may see the AsyncLocalStorage of a caller");
 }
 
 function isInherited(key: unknown): boolean {

@@ -9,8 +9,8 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Server } from "node:net";
 import type { Duplex } from "node:stream";
-import { invalid } from "../input/arguments.js";
-import { warnNoEffect } from "./no-effect.js";
+import { invalidArgument } from "../input/arguments.js";
+import { warnPatchIneffective } from "./no-effect.js";
 
 /** The key under which a server stores the set of its intercepted paths. All copies of this package share it. */
 const PATHS = Symbol.for("drumline.attachedPaths");
@@ -31,10 +31,14 @@ type Claim = (request: IncomingMessage) => boolean;
  * Intercepts WebSocket upgrades for `path`, and GET and HEAD requests for `client.js` under that path. Returns a
  * function that ends the interception. Throws DL_ERR_INVALID_ARGUMENT if the path is already attached.
  */
-export function intercept(server: Server, path: string, { onUpgrade, onClientRequest }: InterceptHandlers): () => void {
+export function interceptServerPath(
+  server: Server,
+  path: string,
+  { onUpgrade, onClientRequest }: InterceptHandlers,
+): () => void {
   if (!(PATHS in server)) Object.defineProperty(server, PATHS, { value: new Set() });
   const paths: Set<string> = Reflect.get(server, PATHS);
-  if (paths.has(path)) throw invalid(`the path ${path} of this server is already attached`);
+  if (paths.has(path)) throw invalidArgument(`the path ${path} of this server is already attached`);
   paths.add(path);
   const clientPath = `${path.replace(/\/$/, "")}/client.js`;
   let isActive = true;
@@ -62,7 +66,10 @@ export function intercept(server: Server, path: string, { onUpgrade, onClientReq
       /upgrade/i.test(request.headers.connection ?? "")
     ) {
       hasWarned = true;
-      warnNoEffect(`Taking the WebSockets of ${path}`, "a page has reached the server's routes, and cannot connect");
+      warnPatchIneffective(
+        `Taking the WebSockets of ${path}`,
+        "a page has reached the server's routes, and cannot connect",
+      );
     }
     const isRead = isActive && event === "request" && (request.method === "GET" || request.method === "HEAD");
     if (isRead && pathOf(request) === clientPath) onClientRequest(request, args[1] as ServerResponse);

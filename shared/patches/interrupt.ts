@@ -4,15 +4,17 @@
  */
 import { Session } from "node:inspector";
 import { isMainThread } from "node:worker_threads";
-import { warnNoEffect } from "./no-effect.js";
-import { EFFECT_STORAGE } from "./process-guard.js";
+import { warnPatchIneffective } from "./no-effect.js";
+import { EFFECT_STORAGE_SYMBOL_NAME } from "./process-guard.js";
 
 /**
  * Called by the watchdog's thread while the main thread is blocked. If the main thread is running an effect, this
  * function makes the main thread call `blame`, which records that effect as the cause of the blocking.
  */
 export function blameRunningEffect(): void {
-  evaluate(`{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`);
+  evaluate(
+    `{ const store = process[Symbol.for("${EFFECT_STORAGE_SYMBOL_NAME}")]?.getStore(); store?.scopes.blame(store.scope) }`,
+  );
 }
 
 /** Exits the process without calling any listener. */
@@ -32,7 +34,7 @@ function evaluate(expression: string): void {
  * if the inspector cannot be used. On a worker thread, this function may return true, but it always warns, because
  * `blameRunningEffect` reaches only the main thread.
  */
-export function checkInterrupts(): boolean {
+export function checkWatchdogCanInterrupt(): boolean {
   let works = false;
   try {
     const session = new Session();
@@ -46,7 +48,7 @@ export function checkInterrupts(): boolean {
     // Node's permission model forbids the inspector.
   }
   if (!works || !isMainThread) {
-    warnNoEffect("The watchdog's use of the inspector", "an effect that blocks after an await is not stopped");
+    warnPatchIneffective("The watchdog's use of the inspector", "an effect that blocks after an await is not stopped");
   }
   return works;
 }

@@ -8,7 +8,7 @@
  * Warns that a patch does not work in this process. It emits a process warning instead of logging, because the cause is
  * Node, its flags or another library.
  */
-export function warnNoEffect(patch: string, consequence: string): void {
+export function warnPatchIneffective(patch: string, consequence: string): void {
   const text = `${patch} has no effect in this process: ${consequence}. See docs/reference/patches.md of drumline`;
   process.emitWarning(text, "DrumlineWarning");
 }

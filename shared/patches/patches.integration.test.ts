@@ -10,7 +10,7 @@ import { defineObject } from "../../nodehost/objects.js";
 import { listening } from "../../test/kit/pages.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
-import { intercept } from "./intercept.js";
+import { interceptServerPath } from "./intercept.js";
 
 const urlOf = (path: string): string => JSON.stringify(new URL(`../../${path}.js`, import.meta.url).href);
 const MAJOR = Number.parseInt(process.versions.node, 10);
@@ -124,7 +124,7 @@ test("the watchdog warns if the inspector cannot reach its host", async () => {
 test("attach warns once if the WebSockets of browser clients reach the server's routes", async (t) => {
   const server = createServer((_, response) => response.end());
   const address = await listening(t, server);
-  t.after(intercept(server, "/objects", { onUpgrade: assert.ifError, onClientRequest: assert.ifError }));
+  t.after(interceptServerPath(server, "/objects", { onUpgrade: assert.ifError, onClientRequest: assert.ifError }));
   if ("shouldUpgradeCallback" in server) server.shouldUpgradeCallback = () => false;
   // The last listener is the one that patches the parser.
   else server.off("connection", server.listeners("connection").at(-1) as () => void);

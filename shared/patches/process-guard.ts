@@ -13,10 +13,10 @@
  * All copies of the package in a process share one storage, so the shape of `EffectContextStore` must not change.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { warnNoEffect } from "./no-effect.js";
+import { warnPatchIneffective } from "./no-effect.js";
 
 /** Name of the registered symbol under which `process` keeps the AsyncLocalStorage of effects. */
-export const EFFECT_STORAGE = "drumline.effects";
+export const EFFECT_STORAGE_SYMBOL_NAME = "drumline.effects";
 
 /**
  * The AsyncLocalStorage store of a running effect. `Scope` represents one attempt of the effect. The watchdog's thread
@@ -41,7 +41,7 @@ const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
 
 /** Returns the process-wide AsyncLocalStorage of effects, and creates it on first use. */
 export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
-  const key = Symbol.for(EFFECT_STORAGE);
+  const key = Symbol.for(EFFECT_STORAGE_SYMBOL_NAME);
   if (!(key in process)) Object.defineProperty(process, key, { value: new AsyncLocalStorage() });
   return Reflect.get(process, key);
 }
@@ -50,18 +50,18 @@ export function getEffectContextStorage<Scope>(): EffectContextStorage<Scope> {
  * Wraps `process.emit`, unless it is already wrapped. Before Node 24, does the same for `queueMicrotask`. Call this
  * function before each attempt of an effect, because `Object.defineProperty` or fake timers may have removed a wrapper.
  */
-export function guardProcess<Scope>(storage: EffectContextStorage<Scope>): void {
+export function interceptUnhandledEffectErrors<Scope>(storage: EffectContextStorage<Scope>): void {
   if (!guardsEmit()) guardEmit(storage);
   if (!guardsMicrotasks()) guardMicrotasks(storage);
 }
 
-/** Warns if unhandled errors of effects can bypass the wrappers. Call it after `guardProcess`. */
-export function checkProcessGuard(): void {
+/** Warns if unhandled errors of effects can bypass the wrappers. Call it after `interceptUnhandledEffectErrors`. */
+export function checkEffectErrorInterception(): void {
   const consequence = "an error that an effect leaves unhandled is treated as an error of the application";
   // With a capture callback, which `node:domain` and the REPL set, Node emits no `uncaughtException`.
   if (!guardsEmit() || process.hasUncaughtExceptionCaptureCallback())
-    warnNoEffect("Wrapping process.emit", consequence);
-  if (!guardsMicrotasks()) warnNoEffect("Wrapping queueMicrotask", consequence);
+    warnPatchIneffective("Wrapping process.emit", consequence);
+  if (!guardsMicrotasks()) warnPatchIneffective("Wrapping queueMicrotask", consequence);
 }
 
 function guardsEmit(): boolean {

@@ -8,7 +8,7 @@ export const BLOCK_HEADER_BYTES = 64;
 export const BLOCK_VERSION = 1;
 /** Version of a block with compressed entries. */
 export const BLOCK_VERSION_COMPRESSED = 2;
-export const VERSION_OFFSET = 8;
+export const BLOCK_VERSION_OFFSET = 8;
 /** Offset of the header field in which a compressed block stores its uncompressed length. */
 export const UNCOMPRESSED_LENGTH_OFFSET = 52;
 /** Maximum size of a block, for builders and decoders. */
@@ -18,7 +18,7 @@ export const ENTRY_HEADER_BYTES = 6;
 export const FLAG_BLOCK_CONFIG = 1;
 /** A bit of a block's flags: its entries are of type `Metadata`, the placeholders that a witness stores. */
 export const FLAG_BLOCK_METADATA = 2;
-export const FLAGS_OFFSET = 9;
+export const BLOCK_FLAGS_OFFSET = 9;
 /** A bit of an entry's flags: the entry has an explicit request key. */
 export const FLAG_ENTRY_KEY = 1;
 /** A bit of an entry's flags: the entry has the fields of a client session. */
@@ -31,24 +31,26 @@ export const FLAG_ENTRY_SESSION = 2;
 export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;
 export type EntryType = (typeof EntryType)[keyof typeof EntryType];
 
-/** What `checkHeader` has learned about a valid block of log entries. `count` is the number of entries. */
+/** What `checkBlockFormat` has learned about a valid block of log entries. `count` is the number of entries. */
 export interface BlockSummary {
   readonly count: number;
   readonly hasConfigChange: boolean;
   readonly isMetadata: boolean;
 }
 
-/** Checks header and entries. The entries of a compressed block are checked by expandBlock. Throws MalformedError. */
-export function checkHeader(bytes: Uint8Array): BlockSummary {
+/**
+ * Checks header and entries. The entries of a compressed block are checked by uncompressBlock. Throws MalformedError.
+ */
+export function checkBlockFormat(bytes: Uint8Array): BlockSummary {
   if (bytes.length < BLOCK_HEADER_BYTES) throw new MalformedError(`truncated block of ${bytes.length} bytes`);
   if (bytes.length > BLOCK_BYTES_MAX)
     throw new MalformedError(`block of ${bytes.length} bytes, at most ${BLOCK_BYTES_MAX}`);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   if (view.getUint32(4, true) !== bytes.length) throw new MalformedError("block length does not match");
-  const version = view.getUint8(VERSION_OFFSET);
+  const version = view.getUint8(BLOCK_VERSION_OFFSET);
   const count = view.getUint32(12, true);
   if (count === 0) throw new MalformedError("block without entries");
-  const blockFlags = view.getUint8(FLAGS_OFFSET);
+  const blockFlags = view.getUint8(BLOCK_FLAGS_OFFSET);
   if (version === BLOCK_VERSION_COMPRESSED) return checkCompressed(view, count, blockFlags);
   if (version !== BLOCK_VERSION) throw new MalformedError(`block version ${version}, expected ${BLOCK_VERSION}`);
   const isMetadata = (blockFlags & FLAG_BLOCK_METADATA) !== 0;
@@ -58,7 +60,7 @@ export function checkHeader(bytes: Uint8Array): BlockSummary {
     if (at + ENTRY_HEADER_BYTES > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
     const type = view.getUint8(at + 4);
     if (type > EntryType.Metadata) throw new MalformedError(`entry ${i} has invalid type ${type}`);
-    const next = entryEnd(view, at);
+    const next = entryEndOffset(view, at);
     if (next > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
     if (type === EntryType.ConfigChange) configChanges += 1;
     else if (isMetadata !== (type === EntryType.Metadata))
@@ -111,7 +113,7 @@ function checkExplicit(view: DataView, at: number, ordinal: number): void {
 }
 
 /** Offset of the end of the entry at `at`. */
-export function entryEnd(view: DataView, at: number): number {
+export function entryEndOffset(view: DataView, at: number): number {
   const flags = view.getUint8(at + 5);
   const head = ENTRY_HEADER_BYTES + (flags & FLAG_ENTRY_KEY ? 20 : 0) + (flags & FLAG_ENTRY_SESSION ? 24 : 0);
   return at + head + view.getUint32(at, true);

@@ -10,11 +10,11 @@ import {
   BlockBuilder,
   EntryType,
   entriesOf,
-  metadataBody,
-  openBlock,
-  openBody,
+  parseBlock,
+  parseForwardedBlockBody,
   sealBlock,
-  singleEntryBody,
+  singleEntryBlockBody,
+  witnessBlockBody,
 } from "./block.js";
 
 const key = (sequence: number) => ({ replicaId: 3, incarnation: 7, sequence });
@@ -47,7 +47,7 @@ test("golden bytes of a block with an implicit, an explicit and a session entry"
 });
 
 test("entries decode as they were added, with their keys", () => {
-  const entries = [...entriesOf(openBlock(block(["a", "bb", ""]).bytes, 5))];
+  const entries = [...entriesOf(parseBlock(block(["a", "bb", ""]).bytes, 5))];
   assert.deepEqual(
     entries.map((e) => [e.index, e.term, e.key.sequence, Buffer.from(e.cmd).toString()]),
     [
@@ -70,17 +70,17 @@ test("a clipped block keeps its bytes and shows only its range", () => {
 
 test("a changed byte and another shard are refused", () => {
   const { bytes } = block(["hello", "world"]);
-  assert.throws(() => openBlock(bytes, 6), MalformedError);
+  assert.throws(() => parseBlock(bytes, 6), MalformedError);
   for (let i = 0; i < bytes.length; i++) {
     const changed = bytes.slice();
     changed[i] = (changed[i] ?? 0) ^ 1;
-    assert.throws(() => openBlock(changed, 5), MalformedError, `byte ${i}`);
+    assert.throws(() => parseBlock(changed, 5), MalformedError, `byte ${i}`);
   }
-  for (let i = 0; i < bytes.length; i++) assert.throws(() => openBlock(bytes.subarray(0, i), 5), MalformedError);
+  for (let i = 0; i < bytes.length; i++) assert.throws(() => parseBlock(bytes.subarray(0, i), 5), MalformedError);
 });
 
 test("explicit keys and sessions above 2^53 and unknown flags are refused when the block is opened (P59)", () => {
-  const body = singleEntryBody(EntryType.Application, key(1), Buffer.from("x"), {
+  const body = singleEntryBlockBody(EntryType.Application, key(1), Buffer.from("x"), {
     clientId: "0011223344556677",
     seriesId: 1,
     respondedTo: 0,
@@ -93,14 +93,14 @@ test("explicit keys and sessions above 2^53 and unknown flags are refused when t
     return bytes;
   };
   assert.doesNotThrow(() =>
-    openBlock(
+    parseBlock(
       reseal(() => {}),
       5,
     ),
   );
   assert.throws(
     () =>
-      openBlock(
+      parseBlock(
         reseal((b) => b.fill(255, 78, 86)),
         5,
       ),
@@ -108,7 +108,7 @@ test("explicit keys and sessions above 2^53 and unknown flags are refused when t
   );
   assert.throws(
     () =>
-      openBlock(
+      parseBlock(
         reseal((b) => void b.set([8], 69)),
         5,
       ),
@@ -116,7 +116,7 @@ test("explicit keys and sessions above 2^53 and unknown flags are refused when t
   );
   assert.throws(
     () =>
-      openBlock(
+      parseBlock(
         reseal((b) => b.fill(255, 40, 48)),
         5,
       ),
@@ -137,7 +137,7 @@ function mixed() {
 test("golden bytes of a metadata block: only config changes keep key and command", () => {
   const data = mixed();
   const at = { shardId: 5, firstIndex: 10, term: 2 };
-  const sealed = sealBlock(metadataBody(data.clip(11, 11)), at);
+  const sealed = sealBlock(witnessBlockBody(data.clip(11, 11)), at);
   assert.equal(
     Buffer.from(sealed.bytes).toString("hex"),
     [
@@ -149,7 +149,7 @@ test("golden bytes of a metadata block: only config changes keep key and command
       "060000000201" + "0300000000000000070000006600000000000000" + "6368616e6765",
     ].join(""),
   );
-  const opened = openBlock(sealed.bytes, 5);
+  const opened = parseBlock(sealed.bytes, 5);
   assert.deepEqual([opened.isMetadata, opened.hasConfigChange, opened.first, opened.last], [true, true, 10, 12]);
   assert.equal(data.isMetadata, false);
   assert.deepEqual(
@@ -160,18 +160,18 @@ test("golden bytes of a metadata block: only config changes keep key and command
       [12, EntryType.ConfigChange, 3, 102, undefined, 6],
     ],
   );
-  assert.deepEqual(sealBlock(metadataBody(sealed), at).bytes, sealed.bytes, "of metadata it is the same again");
+  assert.deepEqual(sealBlock(witnessBlockBody(sealed), at).bytes, sealed.bytes, "of metadata it is the same again");
 });
 
 test("metadata next to data, with a command or a session, or proposed, is refused", () => {
   const at = { shardId: 5, firstIndex: 10, term: 2 };
   const flagged = (type: EntryType, cmd: string, flags: number, session = false) => {
     const end = { clientId: "0011223344556677", seriesId: 1, respondedTo: 0 };
-    const body = singleEntryBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
+    const body = singleEntryBlockBody(type, key(1), Buffer.from(cmd), session ? end : undefined);
     body.bytes[9] = flags;
     return sealBlock(body, at).bytes;
   };
-  assert.doesNotThrow(() => openBlock(flagged(EntryType.Metadata, "", 2), 5));
+  assert.doesNotThrow(() => parseBlock(flagged(EntryType.Metadata, "", 2), 5));
   for (const bytes of [
     flagged(EntryType.Metadata, "", 0),
     flagged(EntryType.Metadata, "x", 2),
@@ -179,15 +179,15 @@ test("metadata next to data, with a command or a session, or proposed, is refuse
     flagged(EntryType.Application, "", 2),
     flagged(EntryType.Noop, "", 2),
   ]) {
-    assert.throws(() => openBlock(bytes, 5), MalformedError);
+    assert.throws(() => parseBlock(bytes, 5), MalformedError);
   }
-  assert.throws(() => openBody(metadataBody(mixed()).bytes), /cannot be proposed/);
+  assert.throws(() => parseForwardedBlockBody(witnessBlockBody(mixed()).bytes), /cannot be proposed/);
 });
 
 test("random bytes cause at most a MalformedError", () => {
   void fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), withRun(fc.constant(block(["a", "b"]).bytes))), (bytes) => {
-      for (const open of [() => openBlock(bytes, 1), () => openBody(bytes)]) {
+      for (const open of [() => parseBlock(bytes, 1), () => parseForwardedBlockBody(bytes)]) {
         try {
           open();
         } catch (error) {

@@ -14,7 +14,7 @@
  *
  * An entry without flag 1 has the key (origin replicaId, origin incarnation, base sequence + its ordinal). All entries
  * of a block have the same term. Block flag 1 means that the block has a config change. Block flag 2 means that all
- * entries except config changes are Metadata entries, as witnesses store them (see `metadataBody`). A block without
+ * entries except config changes are Metadata entries, as witnesses store them (see `witnessBlockBody`). A block without
  * flag 2 has no Metadata entries. Version 2 has compressed entries: see compressed-block.ts.
  *
  * A block may be *clipped* to [first, last]: its bytes and their crc stay the same, but only the entries in that range
@@ -26,19 +26,19 @@ import { type Crc32, crc32 } from "../codec/crc32.js";
 import { Slab } from "../codec/slab.js";
 import type { Index, RequestKey, ShardId, Term } from "../types/ids.js";
 import {
+  BLOCK_FLAGS_OFFSET,
   BLOCK_HEADER_BYTES,
   BLOCK_VERSION,
   BLOCK_VERSION_COMPRESSED,
-  checkHeader,
+  BLOCK_VERSION_OFFSET,
+  checkBlockFormat,
   ENTRY_HEADER_BYTES,
   EntryType,
-  entryEnd,
+  entryEndOffset,
   FLAG_BLOCK_CONFIG,
   FLAG_BLOCK_METADATA,
   FLAG_ENTRY_KEY,
   FLAG_ENTRY_SESSION,
-  FLAGS_OFFSET,
-  VERSION_OFFSET,
 } from "./block-check.js";
 
 export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION, EntryType } from "./block-check.js";
@@ -121,15 +121,15 @@ export class EntryBlock {
 
   /**
    * True if the block has the form that witnesses store, in which only config changes keep their content. See
-   * `metadataBody`.
+   * `witnessBlockBody`.
    */
   get isMetadata(): boolean {
-    return ((this.bytes[FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0;
+    return ((this.bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0;
   }
 
   /** True if the entries must be expanded before they can be read: see compressed-block.ts. */
   get isCompressed(): boolean {
-    return this.bytes[VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
+    return this.bytes[BLOCK_VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
   }
 
   /**
@@ -214,7 +214,7 @@ export class BlockBuilder {
     const view = this.#view;
     view.setUint32(4, this.#length, true);
     view.setUint8(8, BLOCK_VERSION);
-    view.setUint8(FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG : 0);
+    view.setUint8(BLOCK_FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG : 0);
     view.setUint32(12, this.#count, true);
     setU64(view, 40, this.#firstKey.replicaId);
     view.setUint32(48, this.#firstKey.incarnation, true);
@@ -242,7 +242,12 @@ export class BlockBuilder {
 }
 
 /** Returns a `BlockBody` (a block without index and term) that has one entry. */
-export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): BlockBody {
+export function singleEntryBlockBody(
+  type: EntryType,
+  key: RequestKey,
+  cmd: Uint8Array,
+  session?: EntrySession,
+): BlockBody {
   const builder = new BlockBuilder();
   builder.add(type, key, cmd, session);
   return builder.finish();
@@ -254,7 +259,7 @@ export function singleEntryBody(type: EntryType, key: RequestKey, cmd: Uint8Arra
  * its command, request key and session. The caller must pass the result to `sealBlock`, with `block.baseIndex` and the
  * block's term.
  */
-export function metadataBody(block: EntryBlock): BlockBody {
+export function witnessBlockBody(block: EntryBlock): BlockBody {
   const builder = new BlockBuilder();
   const { bytes, term, hasConfigChange, baseIndex: index, baseCount: count } = block;
   const whole = new EntryBlock(
@@ -277,7 +282,7 @@ export function metadataBody(block: EntryBlock): BlockBody {
   }
   const body = builder.finish();
   const view = new DataView(body.bytes.buffer, body.bytes.byteOffset, body.bytes.byteLength);
-  view.setUint8(FLAGS_OFFSET, view.getUint8(FLAGS_OFFSET) | FLAG_BLOCK_METADATA);
+  view.setUint8(BLOCK_FLAGS_OFFSET, view.getUint8(BLOCK_FLAGS_OFFSET) | FLAG_BLOCK_METADATA);
   return body;
 }
 
@@ -304,8 +309,8 @@ export function sealBlock(
  * Verifies a block from a peer or a disk: format, checksum, and that it belongs to `shardId`. Visits every entry once,
  * so that later readers need no bounds checks. Throws MalformedError.
  */
-export function openBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc32): EntryBlock {
-  const header = checkHeader(bytes);
+export function parseBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc32): EntryBlock {
+  const header = checkBlockFormat(bytes);
   if (u32At(bytes, 0) !== crc(bytes.subarray(4))) throw new MalformedError("block checksum does not match");
   if (u64At(bytes, 16) !== shardId) throw new MalformedError(`block of shard ${u64At(bytes, 16)}, expected ${shardId}`);
   const firstIndex = u64At(bytes, 24);
@@ -318,8 +323,8 @@ export function openBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc3
 }
 
 /** Validates a body of proposals that another replica has forwarded. Throws MalformedError. */
-export function openBody(bytes: Uint8Array): BlockBody {
-  const header = checkHeader(bytes);
+export function parseForwardedBlockBody(bytes: Uint8Array): BlockBody {
+  const header = checkBlockFormat(bytes);
   if (header.isMetadata) throw new MalformedError("metadata cannot be proposed");
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   const firstKey = { replicaId: getU64(view, 40), incarnation: view.getUint32(48, true), sequence: getU64(view, 56) };
@@ -336,8 +341,8 @@ function checkOrigin(bytes: Uint8Array): void {
 }
 
 /**
- * Reads the entries of a block's clipped range, in order. The block must come from `openBlock` or `sealBlock`, and must
- * not be compressed. Not a generator, for speed: every replica runs it for every entry.
+ * Reads the entries of a block's clipped range, in order. The block must come from `parseBlock` or `sealBlock`, and
+ * must not be compressed. Not a generator, for speed: every replica runs it for every entry.
  */
 export class EntryCursor {
   readonly #block: EntryBlock;
@@ -364,7 +369,7 @@ export class EntryCursor {
     this.#view = view;
     this.#origin = { replicaId: getU64(view, 40), incarnation: view.getUint32(48, true), sequence: getU64(view, 56) };
     this.#index = first;
-    for (let index = baseIndex; index < first; index++) this.#at = entryEnd(view, this.#at);
+    for (let index = baseIndex; index < first; index++) this.#at = entryEndOffset(view, this.#at);
   }
 
   /** Returns undefined after the last entry. */
@@ -436,7 +441,7 @@ export function* entriesOf(block: EntryBlock): Generator<Entry> {
  * Returns the sequence number in the request key of the first entry in the block's bytes, even if the block is clipped
  * to start at a later entry.
  */
-export function originSequence({ bytes }: EntryBlock): number {
+export function firstRequestSequence({ bytes }: EntryBlock): number {
   return u64At(bytes, 56);
 }
 

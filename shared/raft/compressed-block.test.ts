@@ -9,12 +9,12 @@ import {
   BlockBuilder,
   EntryType,
   entriesOf,
-  metadataBody,
-  openBlock,
-  openBody,
+  parseBlock,
+  parseForwardedBlockBody,
   sealBlock,
+  witnessBlockBody,
 } from "./block.js";
-import { compressBody, expandBlock, expandBytes, isCompressed } from "./compressed-block.js";
+import { compressBlockBody, isCompressedBlock, uncompressBlock, uncompressBlockBytes } from "./compressed-block.js";
 
 const key = (sequence: number) => ({ replicaId: 3, incarnation: 7, sequence });
 const AT = { shardId: 5, firstIndex: 10, term: 2 };
@@ -28,7 +28,7 @@ function body(commands: readonly string[]) {
 const LONG = ["ab".repeat(20), "ab".repeat(20), "x"];
 
 test("golden bytes", () => {
-  const sealed = sealBlock(compressBody(body(["ab".repeat(20)]), compress), AT);
+  const sealed = sealBlock(compressBlockBody(body(["ab".repeat(20)]), compress), AT);
   assert.equal(
     Buffer.from(sealed.bytes).toString("hex"),
     [
@@ -40,24 +40,24 @@ test("golden bytes", () => {
       "2e" + "1c" + "2800000001006162" + "960200",
     ].join(""),
   );
-  const [entry] = entriesOf(expandBlock(openBlock(sealed.bytes, 5), uncompress));
+  const [entry] = entriesOf(uncompressBlock(parseBlock(sealed.bytes, 5), uncompress));
   assert.equal(Buffer.from(entry?.cmd ?? []).toString(), "ab".repeat(20));
 });
 
 test("entries are restored unchanged, from complete and from clipped blocks", () => {
   const plain = sealBlock(body(LONG), AT);
-  const sealed = sealBlock(compressBody(body(LONG), compress), AT);
+  const sealed = sealBlock(compressBlockBody(body(LONG), compress), AT);
   assert.ok(sealed.isCompressed && !plain.isCompressed);
   assert.ok(sealed.bytes.length < plain.bytes.length);
-  const opened = openBlock(sealed.bytes, 5);
+  const opened = parseBlock(sealed.bytes, 5);
   assert.deepEqual([opened.first, opened.last, opened.term, opened.hasConfigChange], [10, 12, 2, false]);
   assert.throws(() => [...entriesOf(opened)], /entries of a compressed block/);
-  assert.deepEqual([...entriesOf(expandBlock(opened, uncompress))], [...entriesOf(plain)]);
+  assert.deepEqual([...entriesOf(uncompressBlock(opened, uncompress))], [...entriesOf(plain)]);
   const clipped = opened.clip(11, 11);
-  assert.deepEqual([...entriesOf(expandBlock(clipped, uncompress))], [...entriesOf(plain.clip(11, 11))]);
-  assert.equal(expandBlock(plain, uncompress), plain);
+  assert.deepEqual([...entriesOf(uncompressBlock(clipped, uncompress))], [...entriesOf(plain.clip(11, 11))]);
+  assert.equal(uncompressBlock(plain, uncompress), plain);
   // The metadata for a witness can be created without expanding the entries.
-  const metadata = [...entriesOf(sealBlock(metadataBody(opened), AT))];
+  const metadata = [...entriesOf(sealBlock(witnessBlockBody(opened), AT))];
   assert.deepEqual(
     metadata.map(({ type, cmd }) => [type, cmd.length]),
     [
@@ -70,27 +70,27 @@ test("entries are restored unchanged, from complete and from clipped blocks", ()
 
 test("incompressible blocks, and those that the core must read, stay uncompressed", () => {
   const short = body(["q"]);
-  assert.equal(compressBody(short, compress), short);
+  assert.equal(compressBlockBody(short, compress), short);
   const builder = new BlockBuilder();
   builder.add(EntryType.ConfigChange, key(1), Buffer.from("ab".repeat(50)));
   const change = builder.finish();
-  assert.equal(compressBody(change, compress), change);
-  const once = compressBody(body(LONG), compress);
-  assert.equal(compressBody(once, compress), once);
-  assert.ok(isCompressed(openBody(once.bytes).bytes));
+  assert.equal(compressBlockBody(change, compress), change);
+  const once = compressBlockBody(body(LONG), compress);
+  assert.equal(compressBlockBody(once, compress), once);
+  assert.ok(isCompressedBlock(parseForwardedBlockBody(once.bytes).bytes));
 });
 
 test("every flipped byte of a compressed block is refused or harmless", () => {
-  const sealed = Buffer.from(sealBlock(compressBody(body(LONG), compress), AT).bytes);
+  const sealed = Buffer.from(sealBlock(compressBlockBody(body(LONG), compress), AT).bytes);
   for (let at = 0; at < sealed.length; at++) {
     for (const bit of [1, 64, 128]) {
       const damaged = Buffer.from(sealed);
       damaged[at] = (damaged[at] ?? 0) ^ bit;
-      assert.throws(() => openBlock(damaged, 5), MalformedError, `byte ${at}`);
+      assert.throws(() => parseBlock(damaged, 5), MalformedError, `byte ${at}`);
       // The same damage with a valid checksum, as from a malicious peer.
       damaged.writeUInt32LE(crc32(damaged.subarray(4)), 0);
       try {
-        for (const entry of entriesOf(expandBlock(openBlock(damaged, 5), uncompress))) assert.ok(entry.index >= 0);
+        for (const entry of entriesOf(uncompressBlock(parseBlock(damaged, 5), uncompress))) assert.ok(entry.index >= 0);
       } catch (error) {
         assert.ok(error instanceof MalformedError, String(error));
       }
@@ -99,7 +99,7 @@ test("every flipped byte of a compressed block is refused or harmless", () => {
 });
 
 test("a block that exceeds the block size after decompression is refused", () => {
-  const whole = compressBody(body(LONG), compress);
+  const whole = compressBlockBody(body(LONG), compress);
   const changed = (change: (bytes: Buffer) => Buffer): Buffer => {
     const bytes = change(Buffer.from(whole.bytes));
     bytes.writeUInt32LE(bytes.length, 4);
@@ -110,17 +110,23 @@ test("a block that exceeds the block size after decompression is refused", () =>
       bytes.writeUInt32LE(length, 52);
       return bytes;
     });
-  assert.throws(() => openBody(claiming(BLOCK_BYTES_MAX + 1)), /invalid decompressed size of 8388609 bytes/);
-  assert.throws(() => openBody(claiming(64 + 17)), /block of 3 entries has an invalid decompressed size of 81 bytes/);
+  assert.throws(
+    () => parseForwardedBlockBody(claiming(BLOCK_BYTES_MAX + 1)),
+    /invalid decompressed size of 8388609 bytes/,
+  );
+  assert.throws(
+    () => parseForwardedBlockBody(claiming(64 + 17)),
+    /block of 3 entries has an invalid decompressed size of 81 bytes/,
+  );
   const bomb = changed((bytes) => Buffer.concat([bytes.subarray(0, 64), compress(new Uint8Array(20 * 1024 * 1024))]));
-  assert.throws(() => expandBytes(bomb, uncompress), /20971520 bytes when decompressed, at most/);
+  assert.throws(() => uncompressBlockBytes(bomb, uncompress), /20971520 bytes when decompressed, at most/);
   const other = changed((bytes) => Buffer.concat([bytes.subarray(0, 64), compress(new Uint8Array(40))]));
-  assert.throws(() => expandBytes(other, uncompress), MalformedError);
+  assert.throws(() => uncompressBlockBytes(other, uncompress), MalformedError);
   const flagged = changed((bytes) => {
     bytes.writeUInt8(1, 9);
     return bytes;
   });
-  assert.throws(() => openBody(flagged), /compressed block with invalid flags 1/);
+  assert.throws(() => parseForwardedBlockBody(flagged), /compressed block with invalid flags 1/);
 });
 
 test("a config change within a compressed block is refused", () => {
@@ -129,6 +135,6 @@ test("a config change within a compressed block is refused", () => {
   const { bytes, ...rest } = builder.finish();
   const hidden = Buffer.from(bytes);
   hidden.writeUInt8(0, 9);
-  const packed = compressBody({ ...rest, bytes: hidden, hasConfigChange: false }, compress);
-  assert.throws(() => expandBytes(packed.bytes, uncompress), /config change flag does not match/);
+  const packed = compressBlockBody({ ...rest, bytes: hidden, hasConfigChange: false }, compress);
+  assert.throws(() => uncompressBlockBytes(packed.bytes, uncompress), /config change flag does not match/);
 });

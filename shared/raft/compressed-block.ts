@@ -13,9 +13,9 @@ import {
   BLOCK_HEADER_BYTES,
   BLOCK_VERSION,
   BLOCK_VERSION_COMPRESSED,
-  checkHeader,
+  BLOCK_VERSION_OFFSET,
+  checkBlockFormat,
   UNCOMPRESSED_LENGTH_OFFSET,
-  VERSION_OFFSET,
 } from "./block-check.js";
 
 /** A function that compresses bytes. */
@@ -30,8 +30,8 @@ export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
  * Compresses the entries of a body. Returns `body` itself if it has a config change, or if compression would save less
  * than `savedBytesMin`.
  */
-export function compressBody(body: BlockBody, compress: Compress, savedBytesMin = 1): BlockBody {
-  if (body.hasConfigChange || body.bytes[VERSION_OFFSET] !== BLOCK_VERSION) return body;
+export function compressBlockBody(body: BlockBody, compress: Compress, savedBytesMin = 1): BlockBody {
+  if (body.hasConfigChange || body.bytes[BLOCK_VERSION_OFFSET] !== BLOCK_VERSION) return body;
   const packed = compress(body.bytes.subarray(BLOCK_HEADER_BYTES));
   if (BLOCK_HEADER_BYTES + packed.length > body.bytes.length - savedBytesMin) return body;
   const bytes = new Uint8Array(BLOCK_HEADER_BYTES + packed.length);
@@ -39,29 +39,30 @@ export function compressBody(body: BlockBody, compress: Compress, savedBytesMin 
   bytes.set(packed, BLOCK_HEADER_BYTES);
   const view = new DataView(bytes.buffer);
   view.setUint32(4, bytes.length, true);
-  view.setUint8(VERSION_OFFSET, BLOCK_VERSION_COMPRESSED);
+  view.setUint8(BLOCK_VERSION_OFFSET, BLOCK_VERSION_COMPRESSED);
   view.setUint32(UNCOMPRESSED_LENGTH_OFFSET, body.bytes.length, true);
   return { ...body, bytes };
 }
 
-export function isCompressed(bytes: Uint8Array): boolean {
-  return bytes[VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
+export function isCompressedBlock(bytes: Uint8Array): boolean {
+  return bytes[BLOCK_VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
 }
 
 /**
  * Returns the same block with uncompressed entries, but without a valid checksum. The result is clipped to the same
- * range of entries as `block` (see block.ts). `block` must come from `openBlock` or `sealBlock`. Throws MalformedError.
+ * range of entries as `block` (see block.ts). `block` must come from `parseBlock` or `sealBlock`. Throws
+ * MalformedError.
  */
-export function expandBlock(block: EntryBlock, uncompress: Uncompress): EntryBlock {
+export function uncompressBlock(block: EntryBlock, uncompress: Uncompress): EntryBlock {
   if (!block.isCompressed) return block;
   const { term, hasConfigChange, baseIndex: index, baseCount: count, first, last } = block;
-  const bytes = expandBytes(block.bytes, uncompress);
+  const bytes = uncompressBlockBytes(block.bytes, uncompress);
   return new EntryBlock(bytes, term, hasConfigChange, { index, count }, { first, last });
 }
 
 /** Uncompressed bytes of a compressed block or body, with every entry checked. Throws MalformedError. */
-export function expandBytes(compressed: Uint8Array, uncompress: Uncompress): Uint8Array {
-  const { count } = checkHeader(compressed);
+export function uncompressBlockBytes(compressed: Uint8Array, uncompress: Uncompress): Uint8Array {
+  const { count } = checkBlockFormat(compressed);
   const head = new DataView(compressed.buffer, compressed.byteOffset, compressed.byteLength);
   const length = head.getUint32(UNCOMPRESSED_LENGTH_OFFSET, true);
   const entries = uncompress(compressed.subarray(BLOCK_HEADER_BYTES), length - BLOCK_HEADER_BYTES);
@@ -74,9 +75,9 @@ export function expandBytes(compressed: Uint8Array, uncompress: Uncompress): Uin
   const view = new DataView(bytes.buffer);
   view.setUint32(0, 0, true);
   view.setUint32(4, length, true);
-  view.setUint8(VERSION_OFFSET, BLOCK_VERSION);
+  view.setUint8(BLOCK_VERSION_OFFSET, BLOCK_VERSION);
   view.setUint32(UNCOMPRESSED_LENGTH_OFFSET, 0, true);
-  const plain = checkHeader(bytes);
+  const plain = checkBlockFormat(bytes);
   if (plain.count !== count || plain.hasConfigChange) throw new MalformedError("compressed block with other entries");
   return bytes;
 }

@@ -7,7 +7,7 @@ import {
   type ConfigChangeKind,
   type Membership,
   NO_MEMBERS,
-  NO_REMOVED,
+  NO_REMOVED_REPLICAS,
 } from "../types/membership.js";
 import type { SnapshotMeta } from "./message.js";
 
@@ -58,7 +58,7 @@ export function readMembership(r: ByteReader): Membership {
 
 function readRemoved(r: ByteReader): ReadonlySet<number> {
   const count = readCount(r);
-  if (count === 0) return NO_REMOVED;
+  if (count === 0) return NO_REMOVED_REPLICAS;
   const removed = new Set<number>();
   for (let i = 0; i < count; i++) removed.add(r.u64());
   return removed;

@@ -155,7 +155,7 @@ export interface ProposeDroppedMessage extends Header<typeof MessageType.Propose
  * Why a leader did not append a forwarded proposal. A reason is encoded as its position in this list, so new reasons
  * must be added at the end.
  */
-export const REFUSAL_REASONS = [
+export const PROPOSAL_REFUSAL_REASONS = [
   "busy",
   "configChangePending",
   "transferring",
@@ -163,7 +163,7 @@ export const REFUSAL_REASONS = [
   "notCaughtUp",
   "unsafe",
 ] as const;
-export type RefusalReason = (typeof REFUSAL_REASONS)[number];
+export type RefusalReason = (typeof PROPOSAL_REFUSAL_REASONS)[number];
 /**
  * Tells a follower that the leader has not appended its forwarded proposals. Like ProposeDropped, but with a reason.
  */

@@ -5,7 +5,7 @@
  */
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
-import { WaitingIterator } from "../waiting-iterator.js";
+import { PullIterator } from "../waiting-iterator.js";
 
 /** Maximum number of hosts, and of shards, in one change. */
 const ROWS_MAX = 1_000;
@@ -26,7 +26,7 @@ interface Registry {
 }
 
 /** An async iterator that yields the current state of a registry, and then its changes. */
-export class RegistryWatch extends WaitingIterator<WatchedChange> {
+export class RegistryWatch extends PullIterator<WatchedChange> {
   readonly #registry: Registry;
   readonly #hostIds: Set<HostId>;
   readonly #shardIds: Set<ShardId>;

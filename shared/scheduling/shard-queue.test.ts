@@ -4,7 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
 import { CallScheduler } from "./call-slices.js";
-import { type MemoryGate, ShardQueue } from "./shard-queue.js";
+import { type QueryMemoryLimiter, ShardQueue } from "./shard-queue.js";
 
 function host() {
   let nowMs = 0;
@@ -92,7 +92,7 @@ test("queries that wait for memory stay within the budget afterwards", async () 
   const { slices, work, round, queue } = host();
   const shard = queue(1);
   let memory: Promise<void> | undefined = Promise.resolve().then(() => (memory = undefined));
-  const gate: MemoryGate = async (find) => (memory === undefined ? find() : memory.then(find));
+  const gate: QueryMemoryLimiter = async (find) => (memory === undefined ? find() : memory.then(find));
   const answers = Array.from({ length: 100 }, () => shard.call(work(1), undefined, gate));
   await settled();
   assert.equal(slices.now(), 6);

@@ -19,7 +19,7 @@ import { QueueLoadShedder } from "./queue-wait.js";
 const SWEEP_MS = 50;
 
 /** The deadline and the abort signal of a job in a `ShardQueue`. */
-export interface JobLimit {
+export interface JobDeadline {
   readonly deadlineMs: TimeMs;
   /**
    * The caller's whole timeout, by which the queue judges whether it is overloaded. It can exceed the time until the
@@ -33,9 +33,9 @@ export interface JobLimit {
 }
 
 /** One call, or a batch of calls, that runs application code in a `ShardQueue`. */
-export interface Job {
+export interface ShardQueueJob {
   /** The job's deadline and abort signal. Undefined if the job must never be rejected. */
-  readonly limit: JobLimit | undefined;
+  readonly limit: JobDeadline | undefined;
   /** The number of calls in this job that have not run yet. */
   readonly left: number;
   /**
@@ -51,10 +51,10 @@ export interface Job {
  * A function that delays a query until there is memory for the query's answer. This gate runs the query by calling
  * `find`, usually before the gate returns. If the gate rejects the query, it never calls `find`.
  */
-export type MemoryGate = <T>(find: () => T | Promise<T>) => Promise<T>;
+export type QueryMemoryLimiter = <T>(find: () => T | Promise<T>) => Promise<T>;
 
 interface Entry {
-  readonly job: Job;
+  readonly job: ShardQueueJob;
   readonly sinceMs: TimeMs;
   readonly context: AsyncResource;
   /** The number of this job's calls that are counted in the queue's `#calls`. 0 once the job has ended. */
@@ -93,7 +93,7 @@ export class ShardQueue implements ScheduledQueue {
     this.#slices.charge(this, tookMs);
   }
 
-  add(job: Job): void {
+  add(job: ShardQueueJob): void {
     const nowMs = this.#slices.now();
     if (this.isFree) {
       try {
@@ -118,7 +118,7 @@ export class ShardQueue implements ScheduledQueue {
    * Queues the query `find`, and resolves with its result. Only the synchronous part of the query counts against the
    * time budget, and later jobs do not wait for its asynchronous part.
    */
-  call<T>(find: () => T | Promise<T>, limit?: JobLimit, gate: MemoryGate = withoutGate): Promise<T> {
+  call<T>(find: () => T | Promise<T>, limit?: JobDeadline, gate: QueryMemoryLimiter = withoutGate): Promise<T> {
     return new Promise((resolve, reject) => {
       const run = (): Promise<unknown> | undefined => {
         let hasRun = false;
@@ -162,7 +162,7 @@ export class ShardQueue implements ScheduledQueue {
     }
   }
 
-  #checkArrival({ limit, left }: Job, nowMs: TimeMs): OpError | undefined {
+  #checkArrival({ limit, left }: ShardQueueJob, nowMs: TimeMs): OpError | undefined {
     if (limit === undefined || this.#wait === undefined) return undefined;
     const timeoutMs = limit.timeoutMs ?? limit.deadlineMs - nowMs;
     const isFull = this.#calls >= LIMITS.pendingRequestsMax;
@@ -171,7 +171,7 @@ export class ShardQueue implements ScheduledQueue {
       : undefined;
   }
 
-  #append(job: Job, sinceMs: TimeMs): void {
+  #append(job: ShardQueueJob, sinceMs: TimeMs): void {
     const entry = { job, sinceMs, context: new AsyncResource("DrumlineCall"), calls: job.left, next: undefined };
     this.#calls += entry.calls;
     this.#wait ??= new QueueLoadShedder(this.#slices.meter, this.shardId);
@@ -225,7 +225,7 @@ export class ShardQueue implements ScheduledQueue {
   }
 }
 
-class PlainJob implements Job {
+class PlainJob implements ShardQueueJob {
   readonly limit = undefined;
   left = 1;
   readonly #work: (endMs: TimeMs) => void;
@@ -242,6 +242,6 @@ class PlainJob implements Job {
   reject(): void {}
 }
 
-const withoutGate: MemoryGate = async (find) => find();
+const withoutGate: QueryMemoryLimiter = async (find) => find();
 
 function ignore(): void {}

@@ -14,7 +14,7 @@ export type SteppedComputation<T> = Generator<void, T, undefined>;
  * A function that an asynchronous computation calls and awaits before each step. It returns a promise that resolves
  * when the step may run, or undefined if the step may run immediately.
  */
-export type NextStep = () => Promise<void> | undefined;
+export type StepScheduler = () => Promise<void> | undefined;
 
 /**
  * The key of a method that hashes the state in small steps. If a state machine has this method, the host calls it
@@ -23,8 +23,8 @@ export type NextStep = () => Promise<void> | undefined;
 export const HASH_IN_STEPS = Symbol.for("drumline.hashInSteps");
 
 /** A state machine that can hash its state in small steps. */
-export interface HashedInSteps {
-  [HASH_IN_STEPS](nextStep: NextStep): Promise<string>;
+export interface StepHashingStateMachine {
+  [HASH_IN_STEPS](nextStep: StepScheduler): Promise<string>;
 }
 
 /** Runs all steps of a computation synchronously, and returns its result. */

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { setImmediate as settled } from "node:timers/promises";
 import { noMetrics } from "../env/env.js";
 import type { SteppedComputation } from "./sliced.js";
-import { type Priority, TimeSlicer } from "./slicer.js";
+import { type ComputationPriority, TimeSlicer } from "./slicer.js";
 
 const STEP_MS = 0.25;
 /** As with the default election timeout. */
@@ -44,7 +44,7 @@ class Loop {
   }
 
   /** Resolves to the time at which the work has ended. */
-  async work(totalMs: number, priority: Priority = "background", stepMs = STEP_MS): Promise<number> {
+  async work(totalMs: number, priority: ComputationPriority = "background", stepMs = STEP_MS): Promise<number> {
     for (let doneMs = 0; doneMs < totalMs; doneMs += stepMs) {
       await this.slicer.nextStep(priority);
       this.nowMs += stepMs;
@@ -53,7 +53,7 @@ class Loop {
   }
 
   /** Keeps one computation of each of these priorities running for `forMs`. Resolves to their shares of the time. */
-  async shares(forMs: number, priorities: readonly Priority[], stepMs = STEP_MS): Promise<number[]> {
+  async shares(forMs: number, priorities: readonly ComputationPriority[], stepMs = STEP_MS): Promise<number[]> {
     const beganMs = this.nowMs;
     const usedMs = await this.run(
       ...priorities.map((one) => this.slicer.run(this.#steps(beganMs + forMs, stepMs), one)),

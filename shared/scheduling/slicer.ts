@@ -27,9 +27,9 @@ import type { SteppedComputation } from "./sliced.js";
  * The priority of a long computation. A computation is `urgent` if callers wait for it, or if a shard lacks a replica
  * until the computation ends.
  */
-export type Priority = "urgent" | "background";
+export type ComputationPriority = "urgent" | "background";
 
-const SHARES: Readonly<Record<Priority, number>> = { urgent: 0.5, background: 0.2 };
+const SHARES: Readonly<Record<ComputationPriority, number>> = { urgent: 0.5, background: 0.2 };
 /** The shortest time slice, which is also the shortest delay of a timer. */
 const SLICE_MIN_MS = 1;
 /**
@@ -63,11 +63,13 @@ export class TimeSlicer {
   readonly calls: CallScheduler;
   readonly #env: Pick<Env, "now" | "timers">;
   readonly #seconds: Counter;
-  readonly #waiting: Record<Priority, (() => void)[]> = { urgent: [], background: [] };
+  readonly #waiting: Record<ComputationPriority, (() => void)[]> = { urgent: [], background: [] };
   #silenceMaxMs: number;
   #state: "idle" | "active" | "stopped" = "idle";
   #pause: TimerHandle | undefined;
-  #slice: { readonly priority: Priority; readonly beganMs: number; readonly endMs: number; steps: number } | undefined;
+  #slice:
+    | { readonly priority: ComputationPriority; readonly beganMs: number; readonly endMs: number; steps: number }
+    | undefined;
   /** The duration of the last time slice, kept until the event loop iteration after it has been measured. */
   #lastMs: number | undefined;
   #endedMs = 0;
@@ -100,7 +102,7 @@ export class TimeSlicer {
    * Await this before each step of a long computation. Returns undefined if the current time slice has time left or
    * the slicer is stopped, and otherwise a promise that resolves in a later slice.
    */
-  nextStep(priority: Priority): Promise<void> | undefined {
+  nextStep(priority: ComputationPriority): Promise<void> | undefined {
     if (this.#state === "stopped" || this.#hasTime()) return undefined;
     if (this.#state === "idle" && this.#env.now() - this.#endedMs > FORGET_MS) {
       this.#meanRoundMs = 0;
@@ -113,7 +115,7 @@ export class TimeSlicer {
   }
 
   /** Runs a computation to its end. Its first step runs immediately, so that it sees the state that its caller sees. */
-  async run<T>(work: SteppedComputation<T>, priority: Priority): Promise<T> {
+  async run<T>(work: SteppedComputation<T>, priority: ComputationPriority): Promise<T> {
     for (;;) {
       const step = work.next();
       if (step.done === true) return step.value;
@@ -126,7 +128,7 @@ export class TimeSlicer {
   async *inPieces(
     chunks: AsyncIterable<Uint8Array>,
     pieceBytes: number,
-    priority: Priority,
+    priority: ComputationPriority,
   ): AsyncIterable<Uint8Array> {
     for await (const chunk of chunks) {
       for (let at = 0; at < chunk.length; at += pieceBytes) {

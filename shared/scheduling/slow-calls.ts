@@ -24,7 +24,7 @@ export interface SlowCall {
 }
 
 /** True if a call ran for so long, or took so long in total, that it should be logged. */
-export function isSlow(runMs: number, totalMs: number): boolean {
+export function isSlowCall(runMs: number, totalMs: number): boolean {
   return runMs >= SLOW_RUN_MS || totalMs >= SLOW_TOTAL_MS;
 }
 

@@ -27,7 +27,7 @@ export function parseDuration(text: string): number | undefined {
 }
 
 /** Formats a duration in the largest unit that needs no fraction. For example, 5000 becomes "5s". */
-export function durationText(ms: number): string {
+export function exactDurationText(ms: number): string {
   for (const unit of ["d", "h", "m", "s"]) {
     const factor = MS[unit] ?? 1;
     if (ms !== 0 && ms % factor === 0) return `${ms / factor}${unit}`;
@@ -36,7 +36,7 @@ export function durationText(ms: number): string {
 }
 
 /** Formats a time span for display, as a whole number of one unit: "40 s", "100 min", "5 h", "3 days". */
-export function spanText(ms: number, round: (value: number) => number = Math.round): string {
+export function roundedDurationText(ms: number, round: (value: number) => number = Math.round): string {
   if (ms < 90_000) return `${Math.max(0, round(ms / 1_000))} s`;
   if (ms < 2 * 3_600_000) return `${round(ms / 60_000)} min`;
   return ms < 2 * 86_400_000 ? `${round(ms / 3_600_000)} h` : `${round(ms / 86_400_000)} days`;

@@ -1,6 +1,6 @@
 /** Formats sizes and the progress of snapshot transfers for display. */
 import type { SnapshotTransferProgress } from "../types/control.js";
-import { spanText } from "./duration.js";
+import { roundedDurationText } from "./duration.js";
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
 
@@ -27,5 +27,5 @@ export function transferTimeLeftMs({ sentBytes, totalBytes, bytesPerSecond }: Sn
  */
 export function transferProgressText(sentBytes: number, totalBytes: number, leftMs: number): string {
   const total = totalBytes === 0 ? "" : ` of ${bytesText(totalBytes)}`;
-  return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${spanText(leftMs, Math.ceil)} left`}`;
+  return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${roundedDurationText(leftMs, Math.ceil)} left`}`;
 }

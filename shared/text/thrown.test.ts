@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inspect } from "node:util";
 import { fc } from "../../test/kit/fast-check.js";
-import { DESCRIBED_ERRORS_MAX, describeThrown, logFieldsOf } from "./thrown.js";
+import { DESCRIBED_ERRORS_MAX, describeThrown, errorLogFields } from "./thrown.js";
 
 const errorWith = (message: string, more: object): Error => Object.assign(new Error(message), more);
 const fail = (): never => {
@@ -63,10 +63,10 @@ test("getters that throw, revoked proxies, cycles and endless chains are describ
   const endless = (): object => new Proxy({}, { get: (_, key) => (key === "errors" ? [endless()] : endless()) });
   for (const thrown of [cycle, hostile, revoked.proxy, endless(), new AggregateError(new Array(1e5).fill(cycle))]) {
     assert.ok(describeThrown(thrown, 200).length <= 200);
-    assert.ok(inspect(logFieldsOf(thrown), { depth: 20 }).length < 20_000);
+    assert.ok(inspect(errorLogFields(thrown), { depth: 20 }).length < 20_000);
   }
   const isBounded = (thrown: unknown, max: number) =>
-    describeThrown(thrown, max).length <= max && logFieldsOf(thrown).err instanceof Error;
+    describeThrown(thrown, max).length <= max && errorLogFields(thrown).err instanceof Error;
   const key = fc.constantFrom("cause", "errors", "error", "message", "code", "status", "toString", "name", "stack");
   fc.assert(fc.property(fc.anything({ key, withNullPrototype: true }), fc.integer({ min: 1, max: 99 }), isBounded), {
     seed: 1,
@@ -77,8 +77,8 @@ test("the log gets stack, causes and short properties, but not the request of an
   const config = { headers: { authorization: "Bearer SECRET" } };
   const cause = errorWith("inner", { code: "ECONNRESET", config });
   const thrown = errorWith("outer", { config, response: { status: 401, config }, table: "orders", cause });
-  const { err } = logFieldsOf(thrown);
-  assert.doesNotMatch(inspect([err, logFieldsOf({ config })], { depth: 20, showHidden: true }), /SECRET/);
+  const { err } = errorLogFields(thrown);
+  assert.doesNotMatch(inspect([err, errorLogFields({ config })], { depth: 20, showHidden: true }), /SECRET/);
   assert.deepEqual([{ ...err }, err.stack], [{ table: "orders", status: 401 }, thrown.stack]);
   assert.deepEqual([Object(err.cause).message, Object(err.cause).code], ["inner", "ECONNRESET"]);
 });

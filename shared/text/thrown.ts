@@ -65,7 +65,7 @@ export function stackOf(thrown: unknown): string {
 }
 
 /** The fields of a log line about an exception. */
-export function logFieldsOf(thrown: unknown): { readonly err: Error; readonly text: string } {
+export function errorLogFields(thrown: unknown): { readonly err: Error; readonly text: string } {
   return { err: loggableError(thrown), text: describeThrown(thrown, LOGGED.lineChars) };
 }
 

@@ -9,7 +9,7 @@ import {
   loadTlsMaterial,
   type TlsMaterial,
 } from "./material.js";
-import { type WatchEnv, WatchedFiles } from "./watched.js";
+import { type FileWatchEnv, WatchedFiles } from "./watched.js";
 
 const DAY_MS = 86_400_000;
 const HOUR_MS = 3_600_000;
@@ -30,7 +30,7 @@ export type Certificates = WatchedFiles<keyof ClientCertificateFiles, TlsMateria
 export function openCertificates(
   files: ClientCertificateFiles,
   use: CertificateUse,
-  env: WatchEnv,
+  env: FileWatchEnv,
   name?: string,
 ): Certificates {
   const { caFile, certFile, keyFile } = files;

@@ -3,12 +3,12 @@
  * resumed session skips the check.
  */
 import type { PeerCertificate } from "node:tls";
-import type { WatchEnv } from "./watched.js";
+import type { FileWatchEnv } from "./watched.js";
 
 /** Returns true if the certificate expired more than `graceMs` ago. */
-export function hasExpired(
+export function hasCertificateExpired(
   { valid_to: validTo }: Pick<PeerCertificate, "valid_to">,
-  env: Pick<WatchEnv, "wallClockMs">,
+  env: Pick<FileWatchEnv, "wallClockMs">,
   graceMs = 0,
 ): boolean {
   return Date.parse(validTo) + graceMs < env.wallClockMs();

@@ -3,7 +3,7 @@ import { type Env, silentLogger } from "../env/env.js";
 import type { CertificateExpiry } from "../types/control.js";
 import { type Certificates, openCertificates } from "./certificates.js";
 import type { CertificateFiles } from "./material.js";
-import type { WatchEnv } from "./watched.js";
+import type { FileWatchEnv } from "./watched.js";
 
 const METRIC = "drumline_certificate_expiry_timestamp_seconds";
 const HELP = 'When the certificate of this process (certificate="own") or its CA (certificate="ca") expires';
@@ -14,7 +14,7 @@ export class CertificateExpiryWatch {
   readonly close: () => void;
 
   /** Starts watching the certificate files. Throws DL_ERR_INVALID_CONFIG if they cannot be used. */
-  constructor(files: CertificateFiles, env: WatchEnv & Pick<Env, "metrics">) {
+  constructor(files: CertificateFiles, env: FileWatchEnv & Pick<Env, "metrics">) {
     // The Raft transport watches the same files and logs their problems, so this instance does not log.
     this.#certificates = openCertificates(files, "host", { ...env, logger: silentLogger });
     const publish = (): void => {

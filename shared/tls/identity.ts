@@ -8,7 +8,7 @@
 import type { PeerCertificate } from "node:tls";
 
 /** Roles of callers. Each of the first four roles includes the permissions of the roles before it. */
-export const ROLES = ["read", "data", "operate", "admin", "web"] as const;
+export const CALLER_ROLES = ["read", "data", "operate", "admin", "web"] as const;
 /**
  * What a caller may do:
  * - read: see the state of the system, but no data of shards.
@@ -17,7 +17,7 @@ export const ROLES = ["read", "data", "operate", "admin", "web"] as const;
  * - admin: everything.
  * - web: like data, and call objects in the name of any user.
  */
-export type Role = (typeof ROLES)[number];
+export type Role = (typeof CALLER_ROLES)[number];
 
 /** The identity of a caller, from its certificate or token. */
 export interface Caller {
@@ -39,14 +39,14 @@ const UNIT_PREFIX = "drumline-";
 /** The role of a client certificate that does not name a role. */
 const ROLE_OF_CLIENTS: Role = "data";
 
-export function isRole(text: string): text is Role {
-  return ROLES.some((role) => role === text);
+export function isCallerRole(text: string): text is Role {
+  return CALLER_ROLES.some((role) => role === text);
 }
 
 /** True if `role` includes the permissions of the role `needed`. */
 export function roleIncludes(role: Role, needed: Role): boolean {
   if (needed === "web") return role === "web" || role === "admin";
-  return ROLES.indexOf(role === "web" ? "data" : role) >= ROLES.indexOf(needed);
+  return CALLER_ROLES.indexOf(role === "web" ? "data" : role) >= CALLER_ROLES.indexOf(needed);
 }
 
 type Shown = Pick<PeerCertificate, "subject" | "ext_key_usage">;
@@ -71,5 +71,5 @@ export function callerOf(certificate: Shown): Caller | undefined {
   if (named.length === 0) return { name, role: ROLE_OF_CLIENTS, isHost: false };
   const [role, ...more] = named;
   // Refuse a certificate with two roles or an unknown role, because its intention is unclear.
-  return role !== undefined && more.length === 0 && isRole(role) ? { name, role, isHost: false } : undefined;
+  return role !== undefined && more.length === 0 && isCallerRole(role) ? { name, role, isHost: false } : undefined;
 }

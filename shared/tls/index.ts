@@ -1,17 +1,25 @@
 /** Exports of this folder: certificates and tokens of a process, and the identities of callers. */
 export { type Certificates, openCertificates } from "./certificates.js";
-export { hasExpired } from "./connection-expiry.js";
+export { hasCertificateExpired } from "./connection-expiry.js";
 export { CertificateExpiryWatch } from "./expiry.js";
-export { type Caller, callerOf, isHostCertificate, isRole, ROLES, type Role, roleIncludes } from "./identity.js";
+export {
+  CALLER_ROLES,
+  type Caller,
+  callerOf,
+  isCallerRole,
+  isHostCertificate,
+  type Role,
+  roleIncludes,
+} from "./identity.js";
 export {
   type CertificateFiles,
   type ClientCertificateFiles,
   hasRemovedCa,
   intermediatesOf,
-  isTrusted,
+  isCertificateTrusted,
   type MutualTls,
   type TlsMaterial,
 } from "./material.js";
 export { MessageSigner, type Signature } from "./message-keys.js";
 export { TlsPeers } from "./peers.js";
-export { callerForToken, openTokens, type Tokens } from "./tokens.js";
+export { callerForToken, openTokens, type WatchedTokens } from "./tokens.js";

@@ -72,12 +72,14 @@ export function loadTlsMaterial(contents: Pem, options: TlsMaterialOptions): Tls
   const [ca, cert, key] = [contents.caFile?.bytes, contents.certFile?.bytes, contents.keyFile?.bytes];
   const { caFile, certFile = "" } = options.files;
   if (ca === undefined) return throwInvalidFile("caFile", caFile, "is not there", "PEM certificates");
-  const authorities = certificatesOf("caFile", caFile, ca);
+  const authorities = parsePemCertificates("caFile", caFile, ca);
   if ((cert === undefined) !== (key === undefined)) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "certFile and keyFile must be used together: give both or none");
   }
   const own =
-    cert === undefined || key === undefined ? undefined : { chain: certificatesOf("certFile", certFile, cert), key };
+    cert === undefined || key === undefined
+      ? undefined
+      : { chain: parsePemCertificates("certFile", certFile, cert), key };
   const validTo = own === undefined ? undefined : checkOwn(own, authorities, options).validTo;
   // Serialize the parsed certificates instead of passing on the file. If the line break between two certificates is
   // missing, OpenSSL silently stops after the first certificate, although the validation above has read both.
@@ -119,7 +121,7 @@ function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly 
 /** True if `after` no longer trusts some CA that `before` trusted. */
 export function hasRemovedCa(after: Pick<TlsMaterial, "pem">, before: Pick<TlsMaterial, "pem">): boolean {
   const fingerprints = ({ pem }: Pick<TlsMaterial, "pem">): readonly string[] =>
-    certificatesOf("caFile", "", pem.ca).map(({ fingerprint256 }) => fingerprint256);
+    parsePemCertificates("caFile", "", pem.ca).map(({ fingerprint256 }) => fingerprint256);
   const kept = new Set(fingerprints(after));
   return fingerprints(before).some((fingerprint) => !kept.has(fingerprint));
 }
@@ -146,12 +148,12 @@ export function intermediatesOf(certificate: DetailedPeerCertificate): X509Certi
  * True if the certificate still chains to one of the current CAs, through `intermediates`. A handshake must have
  * verified the certificate before.
  */
-export function isTrusted(
+export function isCertificateTrusted(
   { raw }: { readonly raw: Buffer },
   intermediates: readonly X509Certificate[],
   { pem }: Pick<TlsMaterial, "pem">,
 ): boolean {
-  const authorities = certificatesOf("caFile", "", pem.ca);
+  const authorities = parsePemCertificates("caFile", "", pem.ca);
   // Follow every path of issuers, because an intermediate CA may have certificates from both the old and the new root.
   const reached = [new X509Certificate(raw)];
   for (const one of reached) {
@@ -166,15 +168,15 @@ export function isTrusted(
  * `name` is the name or address by which peers reach this process.
  */
 export function certificateWarnings({ pem }: Pick<TlsMaterial, "pem">, name: string | undefined): string[] {
-  const authorities = certificatesOf("caFile", "", pem.ca);
-  const [own, ...between] = pem.cert === undefined ? [] : certificatesOf("certFile", "", pem.cert);
+  const authorities = parsePemCertificates("caFile", "", pem.ca);
+  const [own, ...between] = pem.cert === undefined ? [] : parsePemCertificates("certFile", "", pem.cert);
   if (own === undefined) return [];
   const doubts: string[] = [];
   const refusal = name === undefined ? undefined : checkServerIdentity(name, own.toLegacyObject());
   if (refusal !== undefined) {
     doubts.push(`peers refuse this process: its certificate is not for ${name}, by which they reach it`);
   }
-  const last = chainOf(own, between, authorities)?.at(-1);
+  const last = findCertificateChain(own, between, authorities)?.at(-1);
   if (last !== undefined && !endsInRoot(last, authorities)) {
     doubts.push("this process refuses its peers: the CA file holds an intermediate CA without its root; add the root");
   }
@@ -238,7 +240,7 @@ const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE---
  * Parses all certificates in a PEM file. Throws DL_ERR_INVALID_CONFIG, with `name` (the option) and `path` in its
  * message.
  */
-export function certificatesOf(name: string, path: string, pem: Buffer): X509Certificate[] {
+export function parsePemCertificates(name: string, path: string, pem: Buffer): X509Certificate[] {
   const texts = pem.toString("latin1").match(PEM_CERTIFICATE) ?? [];
   if (texts.length === 0) throwInvalidFile(name, path, "holds no certificate", "PEM certificates");
   try {
@@ -280,11 +282,11 @@ function isSignedBy(
   between: readonly X509Certificate[],
   authorities: readonly X509Certificate[],
 ): boolean {
-  return chainOf(own, between, authorities) !== undefined;
+  return findCertificateChain(own, between, authorities) !== undefined;
 }
 
 /** The certificate and its issuers, up to one of the authorities. Undefined if the chain reaches none of them. */
-export function chainOf(
+export function findCertificateChain(
   own: X509Certificate,
   between: readonly X509Certificate[],
   authorities: readonly X509Certificate[],

@@ -7,8 +7,8 @@ import { createPrivateKey, type KeyObject, sign, verify, X509Certificate } from 
 import { errorText } from "../errors.js";
 import type { Certificates } from "./certificates.js";
 import { HOST_KEY_USAGES } from "./identity.js";
-import { certificatesOf, chainOf, type TlsMaterial } from "./material.js";
-import type { WatchEnv } from "./watched.js";
+import { findCertificateChain, parsePemCertificates, type TlsMaterial } from "./material.js";
+import type { FileWatchEnv } from "./watched.js";
 
 /** The signature of a message, with the certificates that are needed to verify it. */
 export interface Signature {
@@ -42,13 +42,13 @@ const VERSION_TAG = 0xa0;
 /** Signs messages with the private key of this process, and verifies the signatures of hosts and masters. */
 export class MessageSigner {
   readonly #certificates: Certificates;
-  readonly #env: WatchEnv;
+  readonly #env: FileWatchEnv;
   readonly #trusted = new Map<string, TrustedCertificate>();
   #own: Own;
   #unfollow: (() => void) | undefined;
 
   /** `certificates` must include a certificate and key of this process. */
-  constructor(certificates: Certificates, env: WatchEnv) {
+  constructor(certificates: Certificates, env: FileWatchEnv) {
     this.#certificates = certificates;
     this.#env = env;
     this.#own = ownOf(certificates.current);
@@ -104,8 +104,8 @@ export class MessageSigner {
 }
 
 function ownOf({ pem: { ca, cert = Buffer.of(), key = Buffer.of() } }: TlsMaterial): Own {
-  const certificates = certificatesOf("certFile", "", cert).map(({ raw }) => raw);
-  return { key: createPrivateKey(key), certificates, authorities: certificatesOf("caFile", "", ca) };
+  const certificates = parsePemCertificates("certFile", "", cert).map(({ raw }) => raw);
+  return { key: createPrivateKey(key), certificates, authorities: parsePemCertificates("caFile", "", ca) };
 }
 
 /** Verifies that the certificates form a trusted chain for a host. If they do not, returns the reason as a string. */
@@ -123,7 +123,7 @@ function checkChain(
   const [own, ...between] = parsed;
   if (own === undefined) return "it has no certificate";
   const name = nameOf(own);
-  const chain = chainOf(own, validFirst(between, nowMs), validFirst(authorities, nowMs));
+  const chain = findCertificateChain(own, validFirst(between, nowMs), validFirst(authorities, nowMs));
   // Every issuer must be a CA. Otherwise a client could issue a host certificate with its own key.
   const mayIssue = (issuer: X509Certificate): boolean =>
     issuer.ca || (authorities.includes(issuer) && isVersion1(issuer));

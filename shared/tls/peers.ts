@@ -5,8 +5,8 @@
 import type { DetailedPeerCertificate, TLSSocket } from "node:tls";
 import type { Env, TimerHandle } from "../env/env.js";
 import type { Certificates } from "./certificates.js";
-import { hasExpired } from "./connection-expiry.js";
-import { hasRemovedCa, intermediatesOf, isTrusted, type TlsMaterial } from "./material.js";
+import { hasCertificateExpired } from "./connection-expiry.js";
+import { hasRemovedCa, intermediatesOf, isCertificateTrusted, type TlsMaterial } from "./material.js";
 
 /** How often expiry is checked. */
 const REVIEW_MS = 5_000;
@@ -31,7 +31,7 @@ export class TlsPeers {
     this.#material = own.current;
     this.#unfollow = own.follow((material) => this.#renew(material));
     this.#timer = env.timers.every(REVIEW_MS, () => {
-      this.#disconnect((certificate) => hasExpired(certificate, env, GRACE_MS));
+      this.#disconnect((certificate) => hasCertificateExpired(certificate, env, GRACE_MS));
     });
   }
 
@@ -50,7 +50,7 @@ export class TlsPeers {
     const before = this.#material;
     this.#material = material;
     if (!hasRemovedCa(material, before)) return;
-    this.#disconnect((certificate) => !isTrusted(certificate, intermediatesOf(certificate), material));
+    this.#disconnect((certificate) => !isCertificateTrusted(certificate, intermediatesOf(certificate), material));
   }
 
   #disconnect(isRefused: (certificate: DetailedPeerCertificate) => boolean): void {

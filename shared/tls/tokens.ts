@@ -9,9 +9,9 @@
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
-import { decodeText } from "../input/input-text.js";
-import { type Caller, isRole, ROLES } from "./identity.js";
-import { throwInvalidFile, type WatchEnv, type WatchedFileContents, WatchedFiles } from "./watched.js";
+import { decodeTextFile } from "../input/input-text.js";
+import { CALLER_ROLES, type Caller, isCallerRole } from "./identity.js";
+import { type FileWatchEnv, throwInvalidFile, type WatchedFileContents, WatchedFiles } from "./watched.js";
 
 /** Minimum length of a token, because shorter tokens could be guessed. */
 const TOKEN_CHARS_MIN = 32;
@@ -21,13 +21,13 @@ const FORBIDDEN_MODE = 0o027;
 /** Maps the hash of each token to the caller that owns the token. */
 export type TokenTable = ReadonlyMap<string, Caller>;
 /** The tokens from the token file, which is reloaded when it changes. */
-export type Tokens = WatchedFiles<"tokenFile", TokenTable>;
+export type WatchedTokens = WatchedFiles<"tokenFile", TokenTable>;
 
 /**
  * Reads the token file immediately, and returns an object that can reload it when it changes. Throws
  * DL_ERR_INVALID_CONFIG, which names the line and what is expected.
  */
-export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
+export function openTokens(tokenFile: string, env: FileWatchEnv): WatchedTokens {
   const make = ({ tokenFile: file }: WatchedFileContents<"tokenFile">): TokenTable => {
     if (file === undefined) {
       env.logger.warn({ tokenFile }, "the token file is missing, so all tokens are refused until it is back");
@@ -36,7 +36,7 @@ export function openTokens(tokenFile: string, env: WatchEnv): Tokens {
     if ((file.mode & FORBIDDEN_MODE) !== 0) {
       throwInvalidFile("tokenFile", tokenFile, `has mode ${file.mode.toString(8)}`, "600: it holds secrets");
     }
-    return tableOf(tokenFile, decodeText(file.bytes, `tokenFile ${tokenFile}`));
+    return tableOf(tokenFile, decodeTextFile(file.bytes, `tokenFile ${tokenFile}`));
   };
   return new WatchedFiles({ kind: "tokens", paths: { tokenFile }, env, make, deleted: "absent" });
 }
@@ -58,7 +58,7 @@ function tableOf(path: string, text: string): TokenTable {
       throw new OpError("DL_ERR_INVALID_CONFIG", `tokenFile ${path}, line ${at + 1}: ${problem}, expected ${expected}`);
     };
     // Do not quote the line's first word in the error, because it may be the token itself.
-    if (!isRole(role)) return refuse("no role at its beginning", ROLES.join(", "));
+    if (!isCallerRole(role)) return refuse("no role at its beginning", CALLER_ROLES.join(", "));
     if (more.length > 0 || token === "") return refuse("not three words", "role, name and token");
     if (token.length < TOKEN_CHARS_MIN) {
       refuse(`a token of ${token.length} characters`, `at least ${TOKEN_CHARS_MIN}, such as \`openssl rand -hex 32\``);

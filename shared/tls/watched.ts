@@ -18,10 +18,10 @@ const METRIC = "drumline_access_files_refused";
 const HELP = "1 while changed certificate or token files are unusable, so their previous contents remain in use";
 
 /** The part of an Env that is needed to watch certificate and token files. */
-export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
+export type FileWatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs"> & Partial<Pick<Env, "metrics">>;
 
 /** Maps the name of each option to its file path. The path is undefined if the option is not given. */
-export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
+export type WatchedFilePaths<Name extends string> = { readonly [K in Name]: string | undefined };
 /** The contents of the watched files, by the name of their option; undefined for a file that is absent. */
 export type WatchedFileContents<Name extends string> = { readonly [K in Name]: FileState | undefined };
 
@@ -36,8 +36,8 @@ export interface FileState {
 export interface WatchOptions<Name extends string, T> {
   /** What the files contain. This word appears in messages, and as the label of the metric. */
   readonly kind: "certificates" | "tokens";
-  readonly paths: Paths<Name>;
-  readonly env: WatchEnv;
+  readonly paths: WatchedFilePaths<Name>;
+  readonly env: FileWatchEnv;
   /** Creates the value. Throws DL_ERR_INVALID_CONFIG for invalid contents. */
   readonly make: (contents: WatchedFileContents<Name>) => T;
   /**

@@ -7,9 +7,9 @@ import type { HostId, TimeMs } from "./ids.js";
 
 export type AcceptedWrites = "all" | WriteRefusal["accepts"];
 /** The resource that is full when a replica refuses writes. */
-export type RefusalCause = WriteRefusal["cause"];
+export type WriteRefusalCause = WriteRefusal["cause"];
 
-export const REFUSAL_CAUSES: readonly RefusalCause[] = ["log", "disk", "heap", "memory"];
+export const WRITE_REFUSAL_CAUSES: readonly WriteRefusalCause[] = ["log", "disk", "heap", "memory"];
 
 /** Why a replica refuses writes. */
 export interface WriteRefusal {
@@ -85,7 +85,7 @@ export const UNLIMITED_CAPACITY: ShardCapacity = {
  * The key of a method that some built-in state machines have. The method returns true if a command may be proposed
  * while the shard accepts only deletions.
  */
-export const ONLY_DELETES = Symbol.for("drumline.onlyDeletes");
+export const IS_DELETE_ONLY_COMMAND = Symbol.for("drumline.onlyDeletes");
 
 /**
  * The key of a method of the objects' state machine. The method returns true if the state machine's file can take
@@ -99,6 +99,6 @@ export const HAS_FREE_PAGES = Symbol.for("drumline.hasFreePages");
  * machines have neither.
  */
 export interface DeletionAwareStateMachine {
-  [ONLY_DELETES]?(command: Uint8Array): boolean;
+  [IS_DELETE_ONLY_COMMAND]?(command: Uint8Array): boolean;
   [HAS_FREE_PAGES]?(): boolean;
 }

@@ -117,7 +117,7 @@ export interface ApplyTrouble {
 }
 
 /** Describes the trouble in words that complete the sentence "the replica is …". */
-export function troubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
+export function applyTroubleText({ kind, index, lastIndex, damage, servesOn }: ApplyTrouble): string {
   if (kind === "damaged")
     return `damaged (${damage})${servesOn ? ", and keeps serving because no other voter is healthy" : ""}`;
   const entries = lastIndex > index ? `entries ${index} to ${lastIndex}` : `entry ${index}`;
@@ -168,7 +168,7 @@ export interface ShardLoad {
  * The figures that, together with a shard's size, determine the cost of splitting it: how long the split pauses the
  * shard, and how much capacity the split needs.
  */
-export type SplitLoad = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
+export type SplitCostFactors = Required<Pick<ShardLoad, "items" | "workBytes" | "copiedBytes">>;
 
 /** The last entry of a log. Among the logs of a shard, the one with the highest (term, index) is the most complete. */
 export interface LogEnd {
@@ -278,7 +278,7 @@ export interface NodeHostInfo {
   readonly recoveredSequence: number;
   /** The highest sequence number of the write-ahead log that is durable. */
   readonly durableSequence: number;
-  /** The kinds of requests that the host supports: see CONTROL_LEVEL. */
+  /** The kinds of requests that the host supports: see HOST_REQUEST_LEVEL. */
   readonly controlLevel: number;
   /** Package version of the host; "0.1" if the host does not report it. */
   readonly version: string;
@@ -427,7 +427,7 @@ export interface RequestFence {
  * versions that may run alongside this version report the same value. A host cannot decode an unknown kind, so each new
  * kind needs a new level, and masters must send it only to hosts that report that level.
  */
-export const CONTROL_LEVEL = 5;
+export const HOST_REQUEST_LEVEL = 5;
 
 /** What a master asks a host to do with a replica. */
 export type HostAction =

@@ -24,11 +24,11 @@ export function reservedFreeBytes(sizeBytes: number): number {
  *   files.
  * - "low": half of the reserve is used. Objects may only delete data.
  */
-export type ReserveState = "whole" | "inUse" | "low";
+export type DiskReserveState = "whole" | "inUse" | "low";
 
 /** The free space on a host's disks, and the state of its disk reserve. */
 export interface DiskState {
-  readonly reserve: ReserveState;
+  readonly reserve: DiskReserveState;
   /** Free bytes on the disk of the data directory, not counting the reserve. */
   readonly roomBytes: number;
   /** Free bytes on the disk of the log, not counting the reserve. */

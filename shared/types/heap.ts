@@ -4,7 +4,7 @@
  */
 
 /** Thresholds of heap use, as fractions of the heap limit. */
-export const HEAP_SHARES = {
+export const HEAP_USE_THRESHOLDS = {
   /** From this level on, operators are warned, and balancing adds no more replicas to the host. */
   nearlyFull: 0.7,
   /** From this level on, the masters move replicas away from the host. */
@@ -48,7 +48,7 @@ export interface MemoryUse {
 }
 
 /** A cache of decoded objects, which can be evicted. The state machines of one app share it. */
-export interface DecodedCache {
+export interface DecodedObjectCache {
   readonly bytes: number;
   bytesMax: number;
   /** An upper bound for `bytesMax` that the application has configured. Default: none. */
@@ -59,7 +59,7 @@ export interface DecodedCache {
 
 /** The memory that a state machine's data needs, excluding its cache. */
 export interface StateMachineMemory extends MemoryUse {
-  readonly cache?: DecodedCache;
+  readonly cache?: DecodedObjectCache;
 }
 
 /** The space wasted per string or array of this size, if a V8 page is filled with such objects. */
@@ -77,18 +77,18 @@ export const MEMORY_USE = Symbol.for("drumline.memoryUse");
 /** The optional members through which a host learns a state machine's memory use. Custom state machines lack them. */
 export interface MemoryReportingStateMachine {
   [MEMORY_USE]?(): StateMachineMemory;
-  readonly [DISK_CACHE]?: DecodedCache;
+  readonly [DISK_CACHE]?: DecodedObjectCache;
 }
 
 /** The property in which an on-disk object state machine keeps its cache. */
 export const DISK_CACHE = Symbol.for("drumline.diskCache");
 
 /** Returns the cache of an object shard's state machine, whether it keeps its objects in memory or on disk. */
-export function cacheOf(machine: MemoryReportingStateMachine | undefined): DecodedCache | undefined {
+export function objectCacheOf(machine: MemoryReportingStateMachine | undefined): DecodedObjectCache | undefined {
   return machine?.[DISK_CACHE] ?? machine?.[MEMORY_USE]?.().cache;
 }
 
 /** Formats heap use and limit, for example "109 of 128 MiB", in the unit of `--max-old-space-size`. */
-export function heapText(liveBytes: number, limitBytes: number): string {
+export function heapUseText(liveBytes: number, limitBytes: number): string {
   return `${Math.round(liveBytes / 2 ** 20)} of ${Math.round(limitBytes / 2 ** 20)} MiB`;
 }

@@ -4,11 +4,11 @@ import type { ClusterInfo, NodeHostInfo } from "./control.js";
 export type RunningReplica = Pick<ClusterInfo, "shardId" | "replicaId" | "isLeader">;
 
 /** A host's answer to a probe of its API port: its identity, and the replicas that it runs. */
-export interface HostAnswer extends Pick<NodeHostInfo, "deploymentId" | "hostId" | "dataSetId"> {
+export interface HostProbeAnswer extends Pick<NodeHostInfo, "deploymentId" | "hostId" | "dataSetId"> {
   readonly replicas: readonly RunningReplica[];
 }
 
-interface HostFacts extends Omit<HostAnswer, "replicas"> {
+interface HostFacts extends Omit<HostProbeAnswer, "replicas"> {
   readonly directoryFault: string;
   readonly clusterInfo: readonly ClusterInfo[];
 }
@@ -17,7 +17,13 @@ interface HostFacts extends Omit<HostAnswer, "replicas"> {
  * Builds the answer to a probe, which lists only running replicas. A replica with a fault does not run, and no replica
  * runs if the data directory has a fault.
  */
-export function hostAnswerOf({ deploymentId, hostId, dataSetId, directoryFault, clusterInfo }: HostFacts): HostAnswer {
+export function buildHostProbeAnswer({
+  deploymentId,
+  hostId,
+  dataSetId,
+  directoryFault,
+  clusterInfo,
+}: HostFacts): HostProbeAnswer {
   const running = directoryFault === "" ? clusterInfo.filter(({ fault }) => fault === "") : [];
   const replicas = running.map(({ shardId, replicaId, isLeader }) => ({ shardId, replicaId, isLeader }));
   return { deploymentId, hostId, dataSetId, replicas };

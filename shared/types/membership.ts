@@ -67,7 +67,7 @@ export interface ConfigChange {
  */
 export const NO_MEMBERS: ReadonlyMap<ReplicaId, Target> = new Map();
 /** An empty set of removed replica ids that all memberships share, like `NO_MEMBERS`. */
-export const NO_REMOVED: ReadonlySet<ReplicaId> = new Set();
+export const NO_REMOVED_REPLICAS: ReadonlySet<ReplicaId> = new Set();
 
 export function emptyMembership(): Membership {
   return {
@@ -76,7 +76,7 @@ export function emptyMembership(): Membership {
     voters: NO_MEMBERS,
     nonVotings: NO_MEMBERS,
     witnesses: NO_MEMBERS,
-    removed: NO_REMOVED,
+    removed: NO_REMOVED_REPLICAS,
   };
 }
 
@@ -93,7 +93,7 @@ export function roleOf(m: Membership, id: ReplicaId): Role | undefined {
 }
 
 /** Returns the address of a member, or undefined if the replica is not a member. */
-export function targetOf(m: Membership, id: ReplicaId): Target | undefined {
+export function memberAddressOf(m: Membership, id: ReplicaId): Target | undefined {
   return m.voters.get(id) ?? m.nonVotings.get(id) ?? m.witnesses.get(id);
 }
 

@@ -20,11 +20,13 @@ export const RUN_OUTCOMES = ["returned", "refused", "failed", "rejected"] as con
 
 /**
  * A host's reports and metrics have at most this many rows for each kind of statistics, such as the per-method
- * statistics. Further rows are summed up in one additional row per keyspace, named `OTHER_ROW_NAME`.
+ * statistics. Further rows are summed up in one additional row per keyspace, named `OTHER_STATS_ROW_NAME`.
  */
-export const OBJECT_ROWS_MAX = 500;
-/** The name of the row that sums up a keyspace's rows beyond `OBJECT_ROWS_MAX`. No object type can have this name. */
-export const OTHER_ROW_NAME = "(other)";
+export const OBJECT_STATS_ROWS_MAX = 500;
+/**
+ * The name of the row that sums up a keyspace's rows beyond `OBJECT_STATS_ROWS_MAX`. No object type can have this name.
+ */
+export const OTHER_STATS_ROW_NAME = "(other)";
 /** Maximum number of keyspaces for which a host's report has statistics. */
 export const REPORTED_KEYSPACES_MAX = 256;
 
@@ -32,7 +34,7 @@ export const REPORTED_KEYSPACES_MAX = 256;
  * While a shard's clock is ahead of the hosts' clocks, the shard's clock advances at this fraction of real time, so
  * that the hosts' clocks catch up.
  */
-export const AHEAD_CLOCK_RATE = 0.9;
+export const SHARD_CLOCK_RATE_WHILE_AHEAD = 0.9;
 
 /** The size budgets of a shard, each with a description of what counts against it. */
 export const SHARD_BUDGETS = {
@@ -137,7 +139,7 @@ export function emptyRunCounts(): RunCounts {
 }
 
 /** Adds `more`, multiplied by `weight`, to `sum`. */
-export function addRuns(sum: RunCounts, more: RunCounts, weight = 1): void {
+export function addRunCounts(sum: RunCounts, more: RunCounts, weight = 1): void {
   for (const name of ["outcomes", "durations"] as const) {
     for (const [at, count] of sum[name].entries()) sum[name][at] = count + weight * (more[name][at] ?? 0);
   }

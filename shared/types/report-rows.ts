@@ -13,12 +13,12 @@ const CLOSE_ENTRIES = 500;
 /**
  * True if all of these conditions hold for two statuses of a replica:
  * - The statuses differ only in their log positions.
- * - Every member follows closely (see `followsClosely`).
+ * - Every member follows closely (see `isMemberNearlyCaughtUp`).
  * - The leader has heard from every member within `heardMs`, which is one report interval.
  *
  * So while a member lags or is silent, no two statuses count as equivalent.
  */
-export function isEquivalentRow(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
+export function isEquivalentReplicaStatus(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
   return (
     was.replicaId === row.replicaId &&
     was.term === row.term &&
@@ -98,11 +98,11 @@ function isSameProgress(was: ClusterInfo, row: ClusterInfo, heardMs: number): bo
 }
 
 function isSteady(row: ClusterInfo, member: MemberProgress, heardMs: number): boolean {
-  return followsClosely(row, member) && member.silentMs <= heardMs;
+  return isMemberNearlyCaughtUp(row, member) && member.silentMs <= heardMs;
 }
 
 /** True if the member has acknowledged entries, lags by at most `CLOSE_ENTRIES`, and is not reported as behind. */
-export function followsClosely({ commit }: ClusterInfo, { match, behindMs }: MemberProgress): boolean {
+export function isMemberNearlyCaughtUp({ commit }: ClusterInfo, { match, behindMs }: MemberProgress): boolean {
   return match > 0 && match + CLOSE_ENTRIES >= commit && behindMs === undefined;
 }
 

@@ -10,7 +10,7 @@ import type { ShardId } from "./ids.js";
 export const REPORT_BUCKETS = 64;
 
 /** Returns the bucket of a shard: which of the 64 groups it belongs to for the checksums of hosts' reports. */
-export function bucketOf(shardId: ShardId): number {
+export function reportBucketOf(shardId: ShardId): number {
   return Math.imul(shardId, 0x9e3779b1) >>> 26;
 }
 
@@ -45,16 +45,16 @@ function rowHash(row: ClusterInfo): number {
 }
 
 /** The checksums of one host's report: one for each bucket, which is a group of shards. */
-export class ReportSums {
+export class ReportChecksums {
   readonly #sums = new Uint32Array(REPORT_BUCKETS);
 
   add(row: ClusterInfo): void {
-    const bucket = bucketOf(row.shardId);
+    const bucket = reportBucketOf(row.shardId);
     this.#sums[bucket] = (this.#sums[bucket] ?? 0) + rowHash(row);
   }
 
   remove(row: ClusterInfo): void {
-    const bucket = bucketOf(row.shardId);
+    const bucket = reportBucketOf(row.shardId);
     this.#sums[bucket] = (this.#sums[bucket] ?? 0) - rowHash(row);
   }
 

@@ -17,11 +17,11 @@ export const SERIES_REGISTER: number = Number.MAX_SAFE_INTEGER - 1;
 export const SERIES_UNREGISTER: number = Number.MAX_SAFE_INTEGER;
 
 /** Client id of entries without a session. */
-export const NO_CLIENT = "0000000000000000";
+export const NO_CLIENT_ID = "0000000000000000";
 
 /** True for 16 hexadecimal digits in lower case that are not all zero. */
 export function isClientId(text: string): boolean {
-  return /^[0-9a-f]{16}$/.test(text) && text !== NO_CLIENT;
+  return /^[0-9a-f]{16}$/.test(text) && text !== NO_CLIENT_ID;
 }
 
 /** An open session, as clients and hosts exchange it. */

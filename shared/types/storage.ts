@@ -21,19 +21,19 @@ export const ESTIMATE_BYTES = Symbol.for("drumline.estimateBytes");
  * The key of a method of the built-in state machines that returns the cost of replaying all commands applied so far.
  * The cost is expressed as the size of a snapshot that would take equally long to load.
  */
-export const REPLAY_BYTES = Symbol.for("drumline.replayBytes");
+export const REPLAY_COST_BYTES = Symbol.for("drumline.replayBytes");
 
 /** The key of a method of the built-in on-disk state machines that verifies the checksums of all their records. */
-export const CHECK_DATA = Symbol.for("drumline.checkData");
+export const VERIFY_CHECKSUMS = Symbol.for("drumline.checkData");
 
 /** The optional methods with which a state machine estimates the size of its data and the cost of replaying its log. */
 export interface SizedStateMachine {
   [ESTIMATE_BYTES]?(): number;
-  [REPLAY_BYTES]?(): number;
+  [REPLAY_COST_BYTES]?(): number;
 }
 
 /** Tells from an app's name where its shards keep their objects: on disk if the name ends with ":disk". */
-export function storageOf(app: string): ObjectStorage {
+export function storageOfApp(app: string): ObjectStorage {
   return app.endsWith(DISK_SUFFIX) ? "disk" : "memory";
 }
 
@@ -49,7 +49,7 @@ export function checkStorage(storage: unknown): ObjectStorage | undefined {
  */
 export function appNameForStorage(app: string, storage: unknown): string {
   if (checkStorage(storage) === undefined) return app;
-  if (storage === storageOf(app)) return app;
+  if (storage === storageOfApp(app)) return app;
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
 }
 

@@ -13,4 +13,4 @@ export interface WatchedValue<Value> {
  * A watched query returns this exact object to signal that its answer has not changed. The query then need not keep its
  * previous answer in order to return it again.
  */
-export const UNCHANGED: Uint8Array = new Uint8Array(0);
+export const WATCH_ANSWER_UNCHANGED: Uint8Array = new Uint8Array(0);

@@ -1,15 +1,15 @@
-/** How CallMemory distributes memory between connections, without a server. */
+/** How CallMemoryBudget distributes memory between connections, without a server. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../limits.js";
-import { CallMemory } from "./call-memory.js";
+import { CallMemoryBudget } from "./call-memory.js";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const BUSY = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected" };
 
 test("clients that do not read replies are refused, and leave memory to others", async () => {
-  const memory = new CallMemory(undefined, 64 * MIB);
+  const memory = new CallMemoryBudget(undefined, 64 * MIB);
   const takeAll = async (client: object): Promise<number> => {
     for (let answers = 0; ; answers++) {
       const error: unknown = await memory
@@ -31,7 +31,7 @@ test("clients that do not read replies are refused, and leave memory to others",
 });
 
 test("a small share is guaranteed, also when nothing is free", async () => {
-  const memory = new CallMemory(undefined, MIB);
+  const memory = new CallMemoryBudget(undefined, MIB);
   memory.begin({}).setAnswer(2 * MIB);
   const client = {};
   await memory.begin(client).lookUp(() => new Uint8Array(LIMITS.connectionCallBytesMin));
@@ -42,7 +42,7 @@ test("a small share is guaranteed, also when nothing is free", async () => {
 });
 
 test("the memory of a call is released when it ends, and a reply of any size fits into empty memory", async () => {
-  const memory = new CallMemory(undefined, MIB);
+  const memory = new CallMemoryBudget(undefined, MIB);
   const client = {};
   for (let i = 0; i < 3; i++) {
     const call = memory.begin(client);
@@ -58,7 +58,7 @@ test("the memory of a call is released when it ends, and a reply of any size fit
 });
 
 test("a refused reply is not computed again before there is memory for it", async () => {
-  const memory = new CallMemory(undefined, 4 * MIB);
+  const memory = new CallMemoryBudget(undefined, 4 * MIB);
   const client = {};
   let lookups = 0;
   const find = () => {
@@ -76,7 +76,7 @@ test("a refused reply is not computed again before there is memory for it", asyn
 
 test("large replies are computed one at a time, and not for a canceled call", async () => {
   const turns: (() => void)[] = [];
-  const memory = new CallMemory((call) => turns.push(call));
+  const memory = new CallMemoryBudget((call) => turns.push(call));
   const calls = [1, 2, 3, 4].map(() => memory.begin({}));
   const found: number[] = [];
   const ends = calls.map((call, i) =>

@@ -32,7 +32,7 @@ interface Connection {
 }
 
 /** Tracks and limits the memory that the gRPC calls of a process use, for each connection and in total. */
-export class CallMemory {
+export class CallMemoryBudget {
   readonly #soon: ((call: () => void) => void) | undefined;
   readonly #bytesMax: number;
   readonly #connections = new WeakMap<object, Connection>();
@@ -123,15 +123,17 @@ export class CallMemory {
   }
 }
 
-/** Tracks the memory that one gRPC call uses for its request and its answer, against the limits of `CallMemory`. */
+/**
+ * Tracks the memory that one gRPC call uses for its request and its answer, against the limits of `CallMemoryBudget`.
+ */
 export class CallMemoryAccount {
-  readonly #memory: CallMemory;
+  readonly #memory: CallMemoryBudget;
   readonly #connection: Connection;
   #request = 0;
   #answer = 0;
   #isEnded = false;
 
-  constructor(memory: CallMemory, connection: Connection) {
+  constructor(memory: CallMemoryBudget, connection: Connection) {
     this.#memory = memory;
     this.#connection = connection;
   }

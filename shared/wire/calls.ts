@@ -10,22 +10,22 @@ import { type Decodable, decodeMessage } from "./safe-reader.js";
 const v1 = drumline.v1;
 
 /** One call on the `Calls` stream, as it is sent. */
-export type CallSent = drumline.v1.Call.$Properties;
+export type OutgoingCall = drumline.v1.Call.$Properties;
 /** One call on the `Calls` stream, as it is received. */
-export type CallGot = drumline.v1.Call.$Properties;
+export type IncomingCall = drumline.v1.Call.$Properties;
 /** An object call that one host forwards to another, as it is sent. */
-export type ForwardSent = drumline.v1.ForwardRequest.$Properties;
+export type OutgoingForwardRequest = drumline.v1.ForwardRequest.$Properties;
 /** A packed block of object calls, as it is sent. */
-export type BlockSent = drumline.v1.ObjectBlockRequest.$Properties;
+export type OutgoingCallBlock = drumline.v1.ObjectBlockRequest.$Properties;
 /** One message of a client on the `Calls` stream, as it is sent. */
-export type CallsRequestSent = drumline.v1.CallsRequest.$Properties;
+export type OutgoingCallsRequest = drumline.v1.CallsRequest.$Properties;
 /** One message of a host on the `Calls` stream, as it is sent. */
-export type CallsReplySent = drumline.v1.CallsReply.$Properties;
+export type OutgoingCallsReply = drumline.v1.CallsReply.$Properties;
 /** The answer to one call on the `Calls` stream, as it is sent. */
-export type AnswerSent = drumline.v1.Answer.$Properties;
+export type OutgoingAnswer = drumline.v1.Answer.$Properties;
 
 /** Metadata key with the id of the deployment that the caller intends to reach. */
-export const DEPLOYMENT_KEY = "drumline-deployment";
+export const DEPLOYMENT_METADATA_KEY = "drumline-deployment";
 
 /** Returns the payload size of a call: the bytes of its commands, its query or its arguments. */
 export function callPayloadBytes({
@@ -35,7 +35,7 @@ export function callPayloadBytes({
   objectCall,
   objectBlock,
   forward,
-}: Omit<CallSent, "id">): number {
+}: Omit<OutgoingCall, "id">): number {
   if (objectBlock) return objectBlock.calls?.length ?? 0;
   if (forward) return forward.objectCall?.args?.length ?? 0;
   if (proposeBatch) return (proposeBatch.commands ?? []).reduce((sum, command) => sum + command.length, 0);
@@ -43,7 +43,7 @@ export function callPayloadBytes({
 }
 
 /** Returns how much a call counts against the limit of open calls: 1, or 1 per command of a batch or block. */
-export function callWindowSlots({ proposeBatch, objectBlock }: Omit<CallSent, "id">): number {
+export function callWindowSlots({ proposeBatch, objectBlock }: Omit<OutgoingCall, "id">): number {
   if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }
@@ -62,11 +62,11 @@ function codec<T>(type: MessageType<T>) {
   };
 }
 
-const request = codec<CallsRequestSent>(v1.CallsRequest);
-const reply = codec<CallsReplySent>(v1.CallsReply);
+const request = codec<OutgoingCallsRequest>(v1.CallsRequest);
+const reply = codec<OutgoingCallsReply>(v1.CallsReply);
 
 /** The gRPC definition of `Calls`, the bidirectional stream that carries many calls and their answers. */
-export const CALLS = {
+export const CALLS_STREAM_METHOD = {
   path: "/drumline.v1.NodeHost/Calls",
   requestStream: true,
   responseStream: true,

@@ -5,7 +5,7 @@ import { type AddressInfo, createServer, type Server as TcpServer } from "node:n
 import { after, test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { Client, connectivityState, credentials, Server, ServerCredentials } from "@grpc/grpc-js";
-import { CHANNEL_OPTIONS, connectionProblem } from "./grpc.js";
+import { CHANNEL_OPTIONS, connectOrGetError } from "./grpc.js";
 
 /** Accepts connections, sends them `greeting`, and never answers, like a stopped process. */
 async function silentServer(greeting = ""): Promise<{ server: TcpServer; port: number; connections: () => number }> {
@@ -38,7 +38,7 @@ test("calls between hosts do not use a web proxy", async () => {
   try {
     const client = new Client(`127.0.0.1:${port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
     after(() => client.close());
-    assert.equal(await connectionProblem(client, 10_000), undefined);
+    assert.equal(await connectOrGetError(client, 10_000), undefined);
     assert.equal(proxy.connections(), 0);
   } finally {
     if (before === undefined) delete process.env["http_proxy"];
@@ -50,7 +50,7 @@ test("a process that accepts connections without a reply is abandoned in time", 
   const silent = await silentServer();
   const client = new Client(`127.0.0.1:${silent.port}`, credentials.createInsecure(), CHANNEL_OPTIONS);
   after(() => client.close());
-  assert.equal((await connectionProblem(client, 100))?.code, "DL_ERR_TIMEOUT");
+  assert.equal((await connectOrGetError(client, 100))?.code, "DL_ERR_TIMEOUT");
   assert.ok(silent.connections() > 0);
 });
 

@@ -10,28 +10,28 @@ import { isSafeUint } from "../types/ids.js";
 type Maybe<T> = T | null | undefined;
 
 /** Validates an integer from 0 to 2^53 − 1, and returns it; 0 if it is absent. */
-export function uint(value: Maybe<number>, what: string): number {
+export function checkUintField(value: Maybe<number>, what: string): number {
   const checked = value ?? 0;
   if (!isSafeUint(checked)) throw new MalformedError(`${what} is ${checked}, expected 0 to 2^53 - 1`);
   return checked;
 }
 
 /** Validates a required integer from 1 to 2^53 − 1, and returns it. */
-export function positive(value: Maybe<number>, what: string): number {
-  const checked = uint(value, what);
+export function checkPositiveField(value: Maybe<number>, what: string): number {
+  const checked = checkUintField(value, what);
   if (checked === 0) throw new MalformedError(`${what} is missing or 0`);
   return checked;
 }
 
 /** Validates a required id, name or address, and returns it. */
-export function name(value: Maybe<string>, what: string): string {
-  const checked = optionalName(value, what);
+export function checkNameField(value: Maybe<string>, what: string): string {
+  const checked = checkOptionalNameField(value, what);
   if (checked === "") throw new MalformedError(`${what} is missing`);
   return checked;
 }
 
 /** Validates an id, name or address, and returns it; "" if it is absent. */
-export function optionalName(value: Maybe<string>, what: string): string {
+export function checkOptionalNameField(value: Maybe<string>, what: string): string {
   return bounded(value ?? "", LIMITS.wireNameCharsMax, what);
 }
 
@@ -39,7 +39,7 @@ export function optionalName(value: Maybe<string>, what: string): string {
  * Validates free text, and returns "" if it is absent. Control characters are escaped, because the text may quote an
  * application's exception, and masters include it in messages that are shown in terminals.
  */
-export function text(value: Maybe<string>, what: string): string {
+export function sanitizeTextField(value: Maybe<string>, what: string): string {
   return value ? truncateForWire(escapeControlChars(bounded(value, LIMITS.wireTextCharsMax, what))) : "";
 }
 
@@ -52,14 +52,14 @@ export function truncateForWire(value: string, charsMax: number = LIMITS.wireTex
 }
 
 /** Validates that a list has at most `max` elements. Returns an empty list if it is absent. */
-export function list<T>(values: Maybe<readonly T[]>, max: number, what: string): readonly T[] {
+export function checkListField<T>(values: Maybe<readonly T[]>, max: number, what: string): readonly T[] {
   const checked = values ?? [];
   if (checked.length > max) throw new MalformedError(`${checked.length} ${what}, at most ${max}`);
   return checked;
 }
 
 /** Returns a required field, or throws MalformedError if it is absent. */
-export function present<T>(value: Maybe<T>, what: string): T {
+export function checkRequiredField<T>(value: Maybe<T>, what: string): T {
   if (value === null || value === undefined) throw new MalformedError(`${what} is missing`);
   return value;
 }
@@ -67,7 +67,7 @@ export function present<T>(value: Maybe<T>, what: string): T {
 const NONCE = /^[0-9a-f]{16}$/;
 
 /** Validates a string of 8 bytes as 16 hexadecimal digits, and returns it. */
-export function hex8(value: Maybe<string>, what: string): string {
+export function checkHex8BytesField(value: Maybe<string>, what: string): string {
   if (!NONCE.test(value ?? "")) throw new MalformedError(`${what} is not 16 hexadecimal digits`);
   return value ?? "";
 }

@@ -6,7 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { withRun } from "../../test/kit/byte-runs.js";
 import { fc } from "../../test/kit/fast-check.js";
 import { MalformedError } from "../codec/bytes.js";
-import { REFUSAL_CAUSES } from "../types/capacity.js";
+import { WRITE_REFUSAL_CAUSES } from "../types/capacity.js";
 import type { ClusterInfo, HostAction, HostRequest, NodeHostInfo, RegistryView } from "../types/control.js";
 import type { Membership } from "../types/membership.js";
 import { emptyMembership } from "../types/membership.js";
@@ -15,6 +15,7 @@ import {
   decodeHostRequest,
   decodeHostResult,
   decodeNodeHostInfo,
+  decodeNodeHostInfoInSteps,
   decodeRegistryView,
   decodeReportReply,
   encodeHostDelta,
@@ -24,7 +25,6 @@ import {
   encodeRegistryView,
   encodeReportReply,
   nodeHostInfoToWire,
-  readNodeHostInfo,
 } from "./index.js";
 import { decodeMessage } from "./safe-reader.js";
 
@@ -117,7 +117,7 @@ const load = fc.record({
 });
 const writeRefusal = fc.record({
   accepts: fc.constantFrom("deletions" as const, "nothing" as const),
-  cause: fc.constantFrom(...REFUSAL_CAUSES),
+  cause: fc.constantFrom(...WRITE_REFUSAL_CAUSES),
   peerId: optionalName,
   takesEntries: fc.boolean(),
 });
@@ -441,7 +441,7 @@ test("a report of many rows is read in slices", () => {
   const [one] = fc.sample(nodeHostInfo, 1);
   if (one === undefined) throw new Error("no sample");
   const clusterInfo = Array.from({ length: 1_000 }, (_, i): ClusterInfo => ({ ...ROW, shardId: i + 1 }));
-  const slices = readNodeHostInfo(encodeNodeHostInfo({ ...one, clusterInfo }));
+  const slices = decodeNodeHostInfoInSteps(encodeNodeHostInfo({ ...one, clusterInfo }));
   let pauses = 0;
   for (;;) {
     const slice = slices.next();

@@ -5,7 +5,7 @@
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
-import { list, name, positive } from "./check.js";
+import { checkListField, checkNameField, checkPositiveField } from "./check.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -52,6 +52,8 @@ export interface DiscoverReply {
 
 export function decodeDiscoverReply(bytes: Uint8Array): DiscoverReply {
   const { deploymentId, masters, takesDeltas } = decodeMessage(v1.DiscoverReply, bytes);
-  const addresses = list(masters, LIMITS.wireListMax, "masters").map((address) => name(address, "master"));
-  return { deploymentId: positive(deploymentId, "deploymentId"), masters: addresses, takesDeltas };
+  const addresses = checkListField(masters, LIMITS.wireListMax, "masters").map((address) =>
+    checkNameField(address, "master"),
+  );
+  return { deploymentId: checkPositiveField(deploymentId, "deploymentId"), masters: addresses, takesDeltas };
 }

@@ -9,9 +9,9 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import {
   copyError,
-  detailOf,
   type ErrorCode,
   type ErrorFields,
+  errorDetailOf,
   errorText,
   isErrorCode,
   isErrorReason,
@@ -70,7 +70,7 @@ const DETAIL_BYTES_MAX = 4_096;
 const STATUS_TEXT_BYTES_MAX = 512;
 
 /** Returns the gRPC status for any error that a handler throws. */
-export function statusOf(error: unknown): { code: status; details: string; metadata: Metadata } {
+export function errorToGrpcStatus(error: unknown): { code: status; details: string; metadata: Metadata } {
   const opError = toOpError(error);
   const detail = v1.ErrorDetail.encode(errorToWire(error)).finish();
   const metadata = new Metadata();
@@ -83,7 +83,7 @@ export function statusOf(error: unknown): { code: status; details: string; metad
 export function errorToWire(error: unknown) {
   const opError = toOpError(error);
   const { code, outcome, retryable, hint, reason = "other", lateMs = null } = opError;
-  return { code, outcome, retryable, detail: cutBytes(detailOf(opError), DETAIL_BYTES_MAX), hint, reason, lateMs };
+  return { code, outcome, retryable, detail: cutBytes(errorDetailOf(opError), DETAIL_BYTES_MAX), hint, reason, lateMs };
 }
 
 /** Truncates a string to `bytesMax` bytes of UTF-8, and marks the truncation with "…". */
@@ -108,7 +108,7 @@ function toOpError(error: unknown): OpError {
 /**
  * Converts the error of a failed call to an OpError. Do not use it for a call that this side canceled. Never throws.
  */
-export function opErrorOf(error: ServiceError): OpError {
+export function errorFromGrpcStatus(error: ServiceError): OpError {
   const [trailer] = error.metadata?.get(ERROR_TRAILER) ?? [];
   if (!Buffer.isBuffer(trailer)) return withoutTrailer(error);
   try {

@@ -7,16 +7,16 @@ import { Client, credentials, loadPackageDefinition, Server, ServerCredentials, 
 import { loadSync } from "@grpc/proto-loader";
 import { MalformedError } from "../codec/bytes.js";
 import { ERROR_CODES, type ErrorCode, OpError } from "../errors.js";
-import { CALLS } from "./calls.js";
+import { CALLS_STREAM_METHOD } from "./calls.js";
 import {
   callStream,
   callUnary,
-  type Handlers,
+  createGrpcHandlers,
+  errorFromGrpcStatus,
+  errorToGrpcStatus,
+  type GrpcHandlers,
   MASTER_SERVICE,
   NODE_HOST_SERVICE,
-  opErrorOf,
-  serve,
-  statusOf,
 } from "./grpc.js";
 
 const { propose, leaderUpdates } = NODE_HOST_SERVICE;
@@ -24,14 +24,14 @@ const SERVICE = { propose, leaderUpdates };
 
 /** Starts a server with the two calls, runs `body`, and closes both. */
 async function withServer(
-  handlers: Handlers<typeof SERVICE>,
+  handlers: GrpcHandlers<typeof SERVICE>,
   body: (client: Client, address: string) => Promise<void>,
 ): Promise<unknown[]> {
   const bugs: unknown[] = [];
   const server = new Server();
   server.addService(
     SERVICE,
-    serve(SERVICE, handlers, (_method, error) => bugs.push(error)),
+    createGrpcHandlers(SERVICE, handlers, (_method, error) => bugs.push(error)),
   );
   const port = await new Promise<number>((done, fail) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) =>
@@ -51,7 +51,7 @@ async function withServer(
 async function* noUpdates() {}
 
 test("a unary call carries numbers as numbers, absent ones as 0", async () => {
-  const handlers: Handlers<typeof SERVICE> = {
+  const handlers: GrpcHandlers<typeof SERVICE> = {
     propose: async (request) => {
       assert.equal(request.shardId, Number.MAX_SAFE_INTEGER);
       assert.equal(request.timeoutMs, 0);
@@ -95,7 +95,7 @@ test("any error text survives: also half an emoji, and a long one within the 8 K
         return true;
       });
     });
-    const { details, metadata } = statusOf(new OpError("DL_ERR_REJECTED", text));
+    const { details, metadata } = errorToGrpcStatus(new OpError("DL_ERR_REJECTED", text));
     const trailer = metadata.get("drumline-error-bin")[0] as Buffer;
     const size = encodeURI(details).length + trailer.toString("base64").length;
     assert.ok(size < 7_500, `${size} bytes of ${text.length} characters`);
@@ -132,9 +132,9 @@ test("an OpError arrives with code, outcome and detail", async () => {
 test("every code survives the transfer", () => {
   for (const code of Object.keys(ERROR_CODES) as ErrorCode[]) {
     const sent = new OpError(code, "detail");
-    const { metadata, details, code: grpcCode } = statusOf(sent);
+    const { metadata, details, code: grpcCode } = errorToGrpcStatus(sent);
     assert.notEqual(grpcCode, status.OK);
-    const got = opErrorOf(Object.assign(new Error(details), { code: grpcCode, details, metadata }));
+    const got = errorFromGrpcStatus(Object.assign(new Error(details), { code: grpcCode, details, metadata }));
     assert.deepEqual([got.code, got.outcome, got.message], [sent.code, sent.outcome, sent.message]);
   }
 });
@@ -156,13 +156,13 @@ test("a bug is reported without its text to the caller, and in full to its own p
 });
 
 test("malformed input detected by a handler is an error of the caller, not a bug", () => {
-  assert.equal(opErrorOf(failure(statusOf(new MalformedError("x")))).code, "DL_ERR_MALFORMED");
+  assert.equal(errorFromGrpcStatus(failure(errorToGrpcStatus(new MalformedError("x")))).code, "DL_ERR_MALFORMED");
 });
 
 test("an invalid error trailer gives an unknown outcome, without an exception", () => {
-  const { metadata, ...rest } = statusOf(new OpError("DL_ERR_REJECTED"));
+  const { metadata, ...rest } = errorToGrpcStatus(new OpError("DL_ERR_REJECTED"));
   metadata.set("drumline-error-bin", Buffer.from([0xff, 0xff]));
-  const error = opErrorOf(failure({ ...rest, metadata }));
+  const error = errorFromGrpcStatus(failure({ ...rest, metadata }));
   assert.deepEqual([error.code, error.outcome], ["DL_ERR_MALFORMED", "unknown"]);
 });
 
@@ -237,7 +237,7 @@ test("the tables name exactly the methods of the .proto files", () => {
   assert.ok("drumline" in loaded);
   const definition = loadSync(files, { includeDirs: [folder] });
   for (const [name, table] of [
-    ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS }] as const,
+    ["NodeHost", { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD }] as const,
     ["Master", MASTER_SERVICE] as const,
   ]) {
     const service = definition[`drumline.v1.${name}`];
@@ -248,7 +248,7 @@ test("the tables name exactly the methods of the .proto files", () => {
   }
 });
 
-function failure(from: ReturnType<typeof statusOf>) {
+function failure(from: ReturnType<typeof errorToGrpcStatus>) {
   return Object.assign(new Error(from.details), from);
 }
 

@@ -10,13 +10,20 @@ import { Metadata as EmptyMetadata } from "@grpc/grpc-js";
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
 import { OpError } from "../errors.js";
-import { CallMemory, type CallMemoryAccount } from "./call-memory.js";
+import { type CallMemoryAccount, CallMemoryBudget } from "./call-memory.js";
 import { connect } from "./channel.js";
-import { opErrorOf, statusOf } from "./grpc-status.js";
+import { errorFromGrpcStatus, errorToGrpcStatus } from "./grpc-status.js";
 import { type Decodable, decodeMessage } from "./safe-reader.js";
 
 export { CHANNEL_OPTIONS, GRPC_OPTIONS } from "./channel.js";
-export { ERROR_TRAILER, errorFromWire, errorToWire, errorWithOutcome, opErrorOf, statusOf } from "./grpc-status.js";
+export {
+  ERROR_TRAILER,
+  errorFromGrpcStatus,
+  errorFromWire,
+  errorToGrpcStatus,
+  errorToWire,
+  errorWithOutcome,
+} from "./grpc-status.js";
 
 const v1 = drumline.v1;
 
@@ -58,7 +65,7 @@ function codecs<A, B, C, D>({ request, reply }: Kind<A, B, C, D>) {
   return {
     requestSerialize: (value: A) => bufferOf(request.encode(value).finish()),
     requestDeserialize: (bytes: Buffer) => decodeMessage(request, bytes),
-    // `serve` encodes answers itself in order to measure them, so a Buffer is passed through.
+    // `createGrpcHandlers` encodes answers itself in order to measure them, so a Buffer is passed through.
     responseSerialize: (value: C) => (Buffer.isBuffer(value) ? value : bufferOf(reply.encode(value).finish())),
     responseDeserialize: (bytes: Buffer) => decodeMessage(reply, bytes),
   };
@@ -204,7 +211,7 @@ export interface CallContext {
 type AnyMethod = Method<never, unknown, never, unknown>;
 
 /** Handlers by method name. They return promises for unary calls, and async iterables for streams. */
-export type Handlers<Service extends Record<string, AnyMethod>> = {
+export type GrpcHandlers<Service extends Record<string, AnyMethod>> = {
   readonly [K in keyof Service]: Service[K] extends Method<infer _A, infer Got, infer Sent, infer _D, infer Stream>
     ? (request: Got, context: CallContext) => true extends Stream ? AsyncIterable<Sent> : Promise<Sent>
     : never;
@@ -216,9 +223,9 @@ type AnyHandler = (request: unknown, context: CallContext) => Promise<unknown> |
  * Creates handlers for grpc-js. `onBug` gets every error that is neither an OpError nor a MalformedError. The remote
  * caller then gets only DL_ERR_INTERNAL. `limits` is the GrpcServerLimiter of the server.
  */
-export function serve<Service extends Record<string, AnyMethod>>(
+export function createGrpcHandlers<Service extends Record<string, AnyMethod>>(
   service: Service,
-  handlers: Handlers<Service>,
+  handlers: GrpcHandlers<Service>,
   onBug: (method: string, error: unknown) => void,
   limits?: Limits,
 ): Record<keyof Service & string, handleUnaryCall<unknown, unknown> | handleServerStreamingCall<unknown, unknown>> {
@@ -226,7 +233,7 @@ export function serve<Service extends Record<string, AnyMethod>>(
   for (const [name, method] of Object.entries(service)) {
     const handler = handlers[name] as AnyHandler;
     const failed = (error: unknown) => {
-      const failure = statusOf(error);
+      const failure = errorToGrpcStatus(error);
       if (!(error instanceof OpError) && failure.code === INTERNAL) onBug(name, error);
       return failure;
     };
@@ -241,7 +248,7 @@ const INTERNAL = 13;
 
 /** The part of GrpcServerLimiter that looks up a call's memory account by the call's metadata. */
 type Limits = { of(metadata: Metadata): CallMemoryAccount | undefined } | undefined;
-type Failed = (error: unknown) => ReturnType<typeof statusOf>;
+type Failed = (error: unknown) => ReturnType<typeof errorToGrpcStatus>;
 
 interface MethodParts {
   readonly failed: Failed;
@@ -337,7 +344,7 @@ function contextOf(
   if (call.cancelled) abort.abort(CANCELED);
   call.on("cancelled", () => abort.abort(CANCELED));
   const { metadata } = call;
-  return { signal: abort.signal, metadata, bytes: limits?.of(metadata) ?? new CallMemory().begin(call) };
+  return { signal: abort.signal, metadata, bytes: limits?.of(metadata) ?? new CallMemoryBudget().begin(call) };
 }
 
 /** The timeout, abort signal and metadata of an outgoing gRPC call. */
@@ -372,7 +379,7 @@ export function callUnary<Request, Reply>(
       limits,
       (error, reply) => {
         options.signal?.removeEventListener("abort", cancel);
-        if (error !== null) fail(opErrorOf(error));
+        if (error !== null) fail(errorFromGrpcStatus(error));
         else if (reply === undefined) fail(new OpError("DL_ERR_MALFORMED", "empty answer", { outcome: "unknown" }));
         else done(reply);
       },
@@ -391,7 +398,7 @@ const DIAGNOSIS_TIMEOUT_MS = 1_000;
  * reason, and no request has been sent. To learn the reason, this function sends a Ping, because grpc-js reports the
  * reason only to a call. The Ping is harmless if it does arrive.
  */
-export async function connectionProblem(client: Client, timeoutMs: number): Promise<OpError | undefined> {
+export async function connectOrGetError(client: Client, timeoutMs: number): Promise<OpError | undefined> {
   const state = await connect(client, timeoutMs);
   if (state === "ready") return undefined;
   if (state === "silent") return new OpError("DL_ERR_TIMEOUT", undefined, { outcome: "rejected" });
@@ -422,7 +429,7 @@ export async function* callStream<Request, Reply>(
     for await (const reply of call.iterator({ destroyOnReturn: false })) yield reply as Reply;
   } catch (error) {
     if (options.signal?.aborted) return;
-    throw opErrorOf(error as Parameters<typeof opErrorOf>[0]);
+    throw errorFromGrpcStatus(error as Parameters<typeof errorFromGrpcStatus>[0]);
   } finally {
     options.signal?.removeEventListener("abort", cancel);
     call.on("error", () => {}); // Ignore the error that the cancellation below causes.

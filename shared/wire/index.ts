@@ -19,13 +19,13 @@ export {
 export {
   decodeHostDelta,
   decodeNodeHostInfo,
+  decodeNodeHostInfoInSteps,
   encodeHostDelta,
   encodeNodeHostInfo,
   hostIdOfDelta,
   hostIdOfReport,
   nodeHostInfoFromWire,
   nodeHostInfoToWire,
-  readNodeHostInfo,
 } from "./report-codec.js";
 export {
   decodeHostRequest,

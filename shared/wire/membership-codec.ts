@@ -3,8 +3,8 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import type { ReplicaId, Target } from "../types/ids.js";
-import { type Membership, NO_MEMBERS, NO_REMOVED, type Role } from "../types/membership.js";
-import { list, name, positive, uint } from "./check.js";
+import { type Membership, NO_MEMBERS, NO_REMOVED_REPLICAS, type Role } from "../types/membership.js";
+import { checkListField, checkNameField, checkPositiveField, checkUintField } from "./check.js";
 
 const v1 = drumline.v1;
 
@@ -46,11 +46,11 @@ export function membersFromWire(
 ): ReadonlyMap<ReplicaId, Target> {
   if (members === null || members === undefined || members.length === 0) return NO_MEMBERS;
   const result = new Map<ReplicaId, Target>();
-  for (const member of list(members, LIMITS.wireMembersMax, "members")) {
-    const replicaId = positive(member.replicaId, "replicaId");
+  for (const member of checkListField(members, LIMITS.wireMembersMax, "members")) {
+    const replicaId = checkPositiveField(member.replicaId, "replicaId");
     if (known.has(replicaId)) throw new MalformedError(`replica ${replicaId} is a member twice`);
     known.add(replicaId);
-    result.set(replicaId, name(member.target, "target"));
+    result.set(replicaId, checkNameField(member.target, "target"));
   }
   return result;
 }
@@ -72,16 +72,16 @@ export function membershipFromWire(m: drumline.v1.Membership.$Properties): Membe
   const nonVotings = membersFromWire(m.nonVotings, known);
   const witnesses = membersFromWire(m.witnesses, known);
   const removed = new Set<ReplicaId>();
-  for (const id of list(m.removed, LIMITS.reportShardsMax, "removed replicas")) {
+  for (const id of checkListField(m.removed, LIMITS.reportShardsMax, "removed replicas")) {
     if (known.has(id)) throw new MalformedError(`replica ${id} is a member and removed`);
-    removed.add(positive(id, "removed replica"));
+    removed.add(checkPositiveField(id, "removed replica"));
   }
   return {
-    lineage: uint(m.lineage, "lineage"),
-    configChangeIndex: uint(m.configChangeIndex, "configChangeIndex"),
+    lineage: checkUintField(m.lineage, "lineage"),
+    configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
     voters,
     nonVotings,
     witnesses,
-    removed: removed.size === 0 ? NO_REMOVED : removed,
+    removed: removed.size === 0 ? NO_REMOVED_REPLICAS : removed,
   };
 }

@@ -2,7 +2,7 @@
 import type { drumline } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
 import type { KeyspaceReport, MethodName } from "../types/object-reports.js";
-import { list, name, optionalName, truncateForWire, uint } from "./check.js";
+import { checkListField, checkNameField, checkOptionalNameField, checkUintField, truncateForWire } from "./check.js";
 
 type OnWire = drumline.v1.KeyspaceReport.$Properties;
 type Maybe<T> = T | null | undefined;
@@ -37,53 +37,54 @@ export function keyspaceReportToWire({ ahead, ...report }: KeyspaceReport): OnWi
 
 /** Converts a received keyspace report, and validates every value. */
 export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
-  const rows = <Row>(given: Maybe<Row[]>, what: string): readonly Row[] => list(given, LIMITS.wireListMax, what);
+  const rows = <Row>(given: Maybe<Row[]>, what: string): readonly Row[] =>
+    checkListField(given, LIMITS.wireListMax, what);
   const counts = (given: Maybe<number[]>, what: string): number[] =>
-    list(given, COUNTS_MAX, what).map((n) => uint(n, what));
+    checkListField(given, COUNTS_MAX, what).map((n) => checkUintField(n, what));
   const givenUp = rows(m.givenUp, "effects that were given up").map((row) => ({
-    type: optionalName(row.type, "type"),
-    method: optionalName(row.method, "method"),
-    count: uint(row.count, "count"),
+    type: checkOptionalNameField(row.type, "type"),
+    method: checkOptionalNameField(row.method, "method"),
+    count: checkUintField(row.count, "count"),
   }));
-  const ahead = { shardId: uint(m.aheadShardId, "aheadShardId"), ms: uint(m.aheadMs, "aheadMs") };
-  const newer = uint(m.newer, "newer");
+  const ahead = { shardId: checkUintField(m.aheadShardId, "aheadShardId"), ms: checkUintField(m.aheadMs, "aheadMs") };
+  const newer = checkUintField(m.newer, "newer");
   return {
-    keyspace: name(m.keyspace, "keyspace"),
-    shards: uint(m.shards, "shards"),
+    keyspace: checkNameField(m.keyspace, "keyspace"),
+    shards: checkUintField(m.shards, "shards"),
     objects: rows(m.objects, "types").map((row) => ({
-      type: optionalName(row.type, "type"),
-      count: uint(row.count, "count"),
+      type: checkOptionalNameField(row.type, "type"),
+      count: checkUintField(row.count, "count"),
     })),
-    alarms: uint(m.alarms, "alarms"),
-    messages: uint(m.messages, "messages"),
-    timers: uint(m.timers, "timers"),
-    effects: uint(m.effects, "effects"),
+    alarms: checkUintField(m.alarms, "alarms"),
+    messages: checkUintField(m.messages, "messages"),
+    timers: checkUintField(m.timers, "timers"),
+    effects: checkUintField(m.effects, "effects"),
     failing: rows(m.failing, "failing methods").map((row) => ({
-      type: optionalName(row.type, "type"),
-      method: optionalName(row.method, "method"),
-      count: uint(row.count, "count"),
-      stopped: uint(row.stopped, "stopped"),
+      type: checkOptionalNameField(row.type, "type"),
+      method: checkOptionalNameField(row.method, "method"),
+      count: checkUintField(row.count, "count"),
+      stopped: checkUintField(row.stopped, "stopped"),
     })),
     ...(givenUp.length > 0 && { givenUp }),
-    waitingMs: uint(m.waitingMs, "waitingMs"),
-    waitingShardId: uint(m.waitingShardId, "waitingShardId"),
+    waitingMs: checkUintField(m.waitingMs, "waitingMs"),
+    waitingShardId: checkUintField(m.waitingShardId, "waitingShardId"),
     ...(ahead.ms > 0 && { ahead }),
     ...(newer > 0 && { newer }),
-    budget: optionalName(m.budget, "budget"),
-    budgetPercent: uint(m.budgetPercent, "budgetPercent"),
-    budgetShardId: uint(m.budgetShardId, "budgetShardId"),
-    windowMs: uint(m.windowMs, "windowMs"),
+    budget: checkOptionalNameField(m.budget, "budget"),
+    budgetPercent: checkUintField(m.budgetPercent, "budgetPercent"),
+    budgetShardId: checkUintField(m.budgetShardId, "budgetShardId"),
+    windowMs: checkUintField(m.windowMs, "windowMs"),
     runs: rows(m.runs, "methods").map((row) => ({
-      type: optionalName(row.type, "type"),
-      method: optionalName(row.method, "method"),
+      type: checkOptionalNameField(row.type, "type"),
+      method: checkOptionalNameField(row.method, "method"),
       outcomes: counts(row.outcomes, "outcomes"),
       durations: counts(row.durations, "durations"),
     })),
     showsKeys: m.showsKeys === true,
     hotKeys: rows(m.hotKeys, "hot keys").map((row) => ({
-      type: optionalName(row.type, "type"),
-      key: optionalName(row.key, "key"),
-      runs: uint(row.runs, "runs"),
+      type: checkOptionalNameField(row.type, "type"),
+      key: checkOptionalNameField(row.key, "key"),
+      runs: checkUintField(row.runs, "runs"),
     })),
   };
 }

@@ -6,7 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { LIMITS } from "../limits.js";
 import type { RegistryChange, RegistryHost, RegistryShard, RegistryView, ShardSlots } from "../types/control.js";
 import type { ShardId } from "../types/ids.js";
-import { list, name, optionalName, positive, uint } from "./check.js";
+import { checkListField, checkNameField, checkOptionalNameField, checkPositiveField, checkUintField } from "./check.js";
 import { roleFromWire, roleToWire } from "./membership-codec.js";
 import { decodeMessage } from "./safe-reader.js";
 
@@ -18,7 +18,7 @@ export function encodeRegistryRequest(afterShardId: ShardId): Uint8Array {
 }
 
 export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardId: ShardId } {
-  return { afterShardId: uint(decodeMessage(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
+  return { afterShardId: checkUintField(decodeMessage(v1.RegistryRequest, bytes).afterShardId, "afterShardId") };
 }
 
 /** Encodes one page of the registry, which lists the addresses of hosts and the placement of shards. */
@@ -33,9 +33,9 @@ export function decodeRegistryView(bytes: Uint8Array): RegistryView {
   const m = decodeMessage(v1.RegistryView, bytes);
   return {
     ...rowsFromWire(m),
-    nextShardId: uint(m.nextShardId, "nextShardId"),
-    afterShardId: uint(m.afterShardId, "afterShardId"),
-    throughShardId: uint(m.throughShardId, "throughShardId"),
+    nextShardId: checkUintField(m.nextShardId, "nextShardId"),
+    afterShardId: checkUintField(m.afterShardId, "afterShardId"),
+    throughShardId: checkUintField(m.throughShardId, "throughShardId"),
   };
 }
 
@@ -55,13 +55,13 @@ export function registryChangeToWire(change: RegistryChange): drumline.v1.Regist
 }
 
 export function registryChangeFromWire(m: drumline.v1.RegistryChange.$Properties): RegistryChange {
-  const removed = list(m.removedShardIds, LIMITS.registryShardsMax, "removedShardIds");
+  const removed = checkListField(m.removedShardIds, LIMITS.registryShardsMax, "removedShardIds");
   return {
     ...rowsFromWire(m),
-    removedShardIds: removed.map((shardId) => uint(shardId, "removedShardIds")),
+    removedShardIds: removed.map((shardId) => checkUintField(shardId, "removedShardIds")),
     isCurrent: m.current ?? false,
     isComplete: m.complete ?? false,
-    timeMs: uint(m.timeMs, "timeMs"),
+    timeMs: checkUintField(m.timeMs, "timeMs"),
   };
 }
 
@@ -70,24 +70,26 @@ type Rows = drumline.v1.RegistryView.$Properties | drumline.v1.RegistryChange.$P
 function rowsFromWire(
   m: Rows,
 ): Pick<RegistryView, "revision" | "hosts" | "removedHostIds" | "shards" | "creatingKeyspaces" | "defaultKeyspace"> {
-  const creating = list(m.creatingKeyspaces, LIMITS.registryShardsMax, "creatingKeyspaces");
-  const removed = list(m.removedHostIds, LIMITS.registryHostsMax, "removedHostIds");
+  const creating = checkListField(m.creatingKeyspaces, LIMITS.registryShardsMax, "creatingKeyspaces");
+  const removed = checkListField(m.removedHostIds, LIMITS.registryHostsMax, "removedHostIds");
   return {
-    revision: uint(m.revision, "revision"),
-    hosts: list(m.hosts, LIMITS.registryHostsMax, "hosts").map(hostFromWire),
-    removedHostIds: removed.map((hostId) => name(hostId, "removedHostIds")),
-    shards: list(m.shards, LIMITS.registryShardsMax, "shards").map(shardFromWire),
-    ...(creating.length > 0 && { creatingKeyspaces: creating.map((keyspace) => name(keyspace, "creatingKeyspaces")) }),
-    ...(m.defaultKeyspace ? { defaultKeyspace: name(m.defaultKeyspace, "defaultKeyspace") } : {}),
+    revision: checkUintField(m.revision, "revision"),
+    hosts: checkListField(m.hosts, LIMITS.registryHostsMax, "hosts").map(hostFromWire),
+    removedHostIds: removed.map((hostId) => checkNameField(hostId, "removedHostIds")),
+    shards: checkListField(m.shards, LIMITS.registryShardsMax, "shards").map(shardFromWire),
+    ...(creating.length > 0 && {
+      creatingKeyspaces: creating.map((keyspace) => checkNameField(keyspace, "creatingKeyspaces")),
+    }),
+    ...(m.defaultKeyspace ? { defaultKeyspace: checkNameField(m.defaultKeyspace, "defaultKeyspace") } : {}),
   };
 }
 
 function hostFromWire(m: drumline.v1.RegistryHost.$Properties): RegistryHost {
   return {
-    hostId: name(m.hostId, "hostId"),
-    raftAddress: name(m.raftAddress, "raftAddress"),
-    apiAddress: optionalName(m.apiAddress, "apiAddress"),
-    incarnation: uint(m.incarnation, "incarnation"),
+    hostId: checkNameField(m.hostId, "hostId"),
+    raftAddress: checkNameField(m.raftAddress, "raftAddress"),
+    apiAddress: checkOptionalNameField(m.apiAddress, "apiAddress"),
+    incarnation: checkUintField(m.incarnation, "incarnation"),
   };
 }
 
@@ -97,15 +99,15 @@ function shardToWire(shard: RegistryShard): drumline.v1.RegistryShard.$Propertie
 
 function shardFromWire(m: drumline.v1.RegistryShard.$Properties): RegistryShard {
   return {
-    shardId: uint(m.shardId, "shardId"),
-    name: optionalName(m.name, "name"),
-    app: optionalName(m.app, "app"),
-    configChangeIndex: uint(m.configChangeIndex, "configChangeIndex"),
-    leaderReplicaId: uint(m.leaderReplicaId, "leaderReplicaId"),
-    leaderTerm: uint(m.leaderTerm, "leaderTerm"),
-    replicas: list(m.replicas, LIMITS.wireMembersMax, "replicas").map((r) => ({
-      replicaId: positive(r.replicaId, "replicaId"),
-      hostId: name(r.hostId, "hostId"),
+    shardId: checkUintField(m.shardId, "shardId"),
+    name: checkOptionalNameField(m.name, "name"),
+    app: checkOptionalNameField(m.app, "app"),
+    configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
+    leaderReplicaId: checkUintField(m.leaderReplicaId, "leaderReplicaId"),
+    leaderTerm: checkUintField(m.leaderTerm, "leaderTerm"),
+    replicas: checkListField(m.replicas, LIMITS.wireMembersMax, "replicas").map((r) => ({
+      replicaId: checkPositiveField(r.replicaId, "replicaId"),
+      hostId: checkNameField(r.hostId, "hostId"),
       role: roleFromWire(r.role),
     })),
     ...(m.slots ? { slots: slotsFromWire(m.slots) } : {}),
@@ -116,8 +118,8 @@ function shardFromWire(m: drumline.v1.RegistryShard.$Properties): RegistryShard 
 
 function slotsFromWire(m: drumline.v1.ShardSlots.$Properties): ShardSlots {
   return {
-    keyspace: name(m.keyspace, "keyspace"),
-    firstSlot: uint(m.firstSlot, "firstSlot"),
-    lastSlot: uint(m.lastSlot, "lastSlot"),
+    keyspace: checkNameField(m.keyspace, "keyspace"),
+    firstSlot: checkUintField(m.firstSlot, "firstSlot"),
+    lastSlot: checkUintField(m.lastSlot, "lastSlot"),
   };
 }

@@ -6,7 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import { runAllSteps, type SteppedComputation } from "../scheduling/sliced.js";
-import { REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
+import { WRITE_REFUSAL_CAUSES, type WriteRefusal } from "../types/capacity.js";
 import type {
   ApplyTrouble,
   ChildSlots,
@@ -24,10 +24,20 @@ import { SPLIT_PHASES, type SplitReport } from "../types/control.js";
 import { FEATURE_LEVEL_MIN, UNREPORTED_VERSION } from "../types/features.js";
 import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKETS } from "../types/report-sums.js";
-import { hex8, list, name, optionalName, positive, present, text, truncateForWire, uint } from "./check.js";
+import {
+  checkHex8BytesField,
+  checkListField,
+  checkNameField,
+  checkOptionalNameField,
+  checkPositiveField,
+  checkRequiredField,
+  checkUintField,
+  sanitizeTextField,
+  truncateForWire,
+} from "./check.js";
 import { membershipFromWire, membershipToWire, roleFromWire, roleToWire } from "./membership-codec.js";
 import { keyspaceReportFromWire, keyspaceReportToWire } from "./object-report-codec.js";
-import { decodeMessage, splitMessage } from "./safe-reader.js";
+import { decodeMessage, splitOffRepeatedField } from "./safe-reader.js";
 
 const v1 = drumline.v1;
 
@@ -36,7 +46,7 @@ export function encodeNodeHostInfo(info: NodeHostInfo): Uint8Array {
 }
 
 export function decodeNodeHostInfo(bytes: Uint8Array): NodeHostInfo {
-  return runAllSteps(readNodeHostInfo(bytes));
+  return runAllSteps(decodeNodeHostInfoInSteps(bytes));
 }
 
 /** The protobuf field number of `cluster_info` in NodeHostInfo, which has one row per replica. */
@@ -46,12 +56,12 @@ const INFO_FIELD = 1;
 
 /** Returns the host id of a report without decoding the report's per-replica rows. */
 export function hostIdOfReport(bytes: Uint8Array): string {
-  return name(decodeMessage(v1.NodeHostInfo, splitMessage(bytes, ROWS_FIELD).rest).hostId, "hostId");
+  return checkNameField(decodeMessage(v1.NodeHostInfo, splitOffRepeatedField(bytes, ROWS_FIELD).rest).hostId, "hostId");
 }
 
 /** Like `hostIdOfReport`, for an encoded delta: a report that lists only what has changed. */
 export function hostIdOfDelta(bytes: Uint8Array): string {
-  const [info] = splitMessage(bytes, INFO_FIELD).parts;
+  const [info] = splitOffRepeatedField(bytes, INFO_FIELD).parts;
   return hostIdOfReport(info ?? new Uint8Array());
 }
 
@@ -59,12 +69,12 @@ export function hostIdOfDelta(bytes: Uint8Array): string {
  * Decodes a report, and yields after each replica's row so that the caller can pause. A report may have thousands of
  * rows, and decoding it must not block the master.
  */
-export function* readNodeHostInfo(bytes: Uint8Array): SteppedComputation<NodeHostInfo> {
-  const { rest, parts } = splitMessage(bytes, ROWS_FIELD);
+export function* decodeNodeHostInfoInSteps(bytes: Uint8Array): SteppedComputation<NodeHostInfo> {
+  const { rest, parts } = splitOffRepeatedField(bytes, ROWS_FIELD);
   const info = nodeHostInfoFromWire(decodeMessage(v1.NodeHostInfo, rest));
-  positive(info.sequence, "sequence");
+  checkPositiveField(info.sequence, "sequence");
   const clusterInfo: ClusterInfo[] = [];
-  for (const row of list(parts, LIMITS.reportShardsMax, "replicas")) {
+  for (const row of checkListField(parts, LIMITS.reportShardsMax, "replicas")) {
     clusterInfo.push(clusterInfoFromWire(decodeMessage(v1.ClusterInfo, row)));
     yield;
   }
@@ -117,56 +127,58 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
 
 export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo {
   return {
-    deploymentId: positive(m.deploymentId, "deploymentId"),
-    hostId: name(m.hostId, "hostId"),
-    dataSetId: name(m.dataSetId, "dataSetId"),
-    incarnation: incarnationFromWire(present(m.incarnation, "incarnation")),
-    sequence: uint(m.sequence, "sequence"),
-    stateVersion: uint(m.stateVersion, "stateVersion"),
-    digest: text(m.digest, "digest"),
-    raftAddress: name(m.raftAddress, "raftAddress"),
-    apiAddress: optionalName(m.apiAddress, "apiAddress"),
-    region: optionalName(m.region, "region"),
+    deploymentId: checkPositiveField(m.deploymentId, "deploymentId"),
+    hostId: checkNameField(m.hostId, "hostId"),
+    dataSetId: checkNameField(m.dataSetId, "dataSetId"),
+    incarnation: incarnationFromWire(checkRequiredField(m.incarnation, "incarnation")),
+    sequence: checkUintField(m.sequence, "sequence"),
+    stateVersion: checkUintField(m.stateVersion, "stateVersion"),
+    digest: sanitizeTextField(m.digest, "digest"),
+    raftAddress: checkNameField(m.raftAddress, "raftAddress"),
+    apiAddress: checkOptionalNameField(m.apiAddress, "apiAddress"),
+    region: checkOptionalNameField(m.region, "region"),
     labels: labelsFromWire(m.labels),
-    apps: list(m.apps, LIMITS.wireListMax, "apps").map((app) => name(app, "app")),
-    clusterInfo: list(m.clusterInfo, LIMITS.reportShardsMax, "replicas").map(clusterInfoFromWire),
+    apps: checkListField(m.apps, LIMITS.wireListMax, "apps").map((app) => checkNameField(app, "app")),
+    clusterInfo: checkListField(m.clusterInfo, LIMITS.reportShardsMax, "replicas").map(clusterInfoFromWire),
     logInfoIncluded: m.logInfoIncluded,
-    logInfo: list(m.logInfo, LIMITS.reportShardsMax, "replicas with data").map(logInfoFromWire),
-    silentPeers: list(m.silentPeers, LIMITS.wireListMax, "silent peers").map((peer) => ({
-      target: name(peer.target, "target"),
-      silentMs: uint(peer.silentMs, "silentMs"),
+    logInfo: checkListField(m.logInfo, LIMITS.reportShardsMax, "replicas with data").map(logInfoFromWire),
+    silentPeers: checkListField(m.silentPeers, LIMITS.wireListMax, "silent peers").map((peer) => ({
+      target: checkNameField(peer.target, "target"),
+      silentMs: checkUintField(peer.silentMs, "silentMs"),
       ...(peer.unreachable === true && { unreachable: true }),
     })),
-    contacts: list(m.contacts, LIMITS.wireListMax, "contacts").map((contact) => ({
-      hostId: name(contact.hostId, "hostId"),
+    contacts: checkListField(m.contacts, LIMITS.wireListMax, "contacts").map((contact) => ({
+      hostId: checkNameField(contact.hostId, "hostId"),
       connected: contact.connected === true,
-      failingMs: uint(contact.failingMs, "failingMs"),
-      why: text(contact.why, "why"),
-      roundTripMicros: uint(contact.roundTripMicros, "roundTripMicros"),
+      failingMs: checkUintField(contact.failingMs, "failingMs"),
+      why: sanitizeTextField(contact.why, "why"),
+      roundTripMicros: checkUintField(contact.roundTripMicros, "roundTripMicros"),
     })),
     stopping: m.stopping,
-    highestMasterLineage: uint(m.highestMasterLineage, "highestMasterLineage"),
-    highestMasterTerm: uint(m.highestMasterTerm, "highestMasterTerm"),
-    directoryFault: text(m.directoryFault, "directoryFault"),
-    recoveredSequence: uint(m.recoveredSequence, "recoveredSequence"),
-    durableSequence: uint(m.durableSequence, "durableSequence"),
-    controlLevel: uint(m.controlLevel, "controlLevel"),
-    version: optionalName(m.version, "version") || UNREPORTED_VERSION,
-    featureLevel: uint(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
-    clockMs: uint(m.clockMs, "clockMs"),
-    timeMs: uint(m.timeMs, "timeMs"),
-    uptimeMs: uint(m.uptimeMs, "uptimeMs"),
+    highestMasterLineage: checkUintField(m.highestMasterLineage, "highestMasterLineage"),
+    highestMasterTerm: checkUintField(m.highestMasterTerm, "highestMasterTerm"),
+    directoryFault: sanitizeTextField(m.directoryFault, "directoryFault"),
+    recoveredSequence: checkUintField(m.recoveredSequence, "recoveredSequence"),
+    durableSequence: checkUintField(m.durableSequence, "durableSequence"),
+    controlLevel: checkUintField(m.controlLevel, "controlLevel"),
+    version: checkOptionalNameField(m.version, "version") || UNREPORTED_VERSION,
+    featureLevel: checkUintField(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
+    clockMs: checkUintField(m.clockMs, "clockMs"),
+    timeMs: checkUintField(m.timeMs, "timeMs"),
+    uptimeMs: checkUintField(m.uptimeMs, "uptimeMs"),
     load: loadFromWire(m.load ?? {}),
     ...(m.keyspaces.length > 0 && {
-      keyspaces: list(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
+      keyspaces: checkListField(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
     }),
     ...(m.accessWarnings.length > 0 && {
-      accessWarnings: list(m.accessWarnings, LIMITS.wireListMax, "warnings").map((warning) => text(warning, "warning")),
+      accessWarnings: checkListField(m.accessWarnings, LIMITS.wireListMax, "warnings").map((warning) =>
+        sanitizeTextField(warning, "warning"),
+      ),
     }),
     ...(m.certificateExpiresAtMs > 0 && {
       certificate: {
-        expiresAtMs: uint(m.certificateExpiresAtMs, "certificateExpiresAtMs"),
-        caExpiresAtMs: uint(m.caExpiresAtMs, "caExpiresAtMs"),
+        expiresAtMs: checkUintField(m.certificateExpiresAtMs, "certificateExpiresAtMs"),
+        caExpiresAtMs: checkUintField(m.caExpiresAtMs, "caExpiresAtMs"),
       },
     }),
   };
@@ -182,20 +194,20 @@ export function decodeHostDelta(bytes: Uint8Array): HostDelta {
   const m = decodeMessage(v1.HostDelta, bytes);
   const { sums } = m;
   if (sums.length !== REPORT_BUCKETS) throw new MalformedError(`${sums.length} sums, expected ${REPORT_BUCKETS}`);
-  const info = nodeHostInfoFromWire(v1.NodeHostInfo.create(present(m.info, "info")));
-  positive(info.sequence, "sequence");
-  const gone = list(m.gone, LIMITS.reportShardsMax, "replicas gone").map(logInfoFromWire);
+  const info = nodeHostInfoFromWire(v1.NodeHostInfo.create(checkRequiredField(m.info, "info")));
+  checkPositiveField(info.sequence, "sequence");
+  const gone = checkListField(m.gone, LIMITS.reportShardsMax, "replicas gone").map(logInfoFromWire);
   return {
     info,
     gone,
-    buckets: bucketsFromWire(m.buckets),
+    buckets: reportBucketsFromWire(m.buckets),
     sums: sums.map((sum) => sum >>> 0),
     logSum: m.logSum >>> 0,
   };
 }
 
 /** Validates a list of report bucket indexes, which must be in range and distinct. A bucket is a group of shards. */
-export function bucketsFromWire(buckets: readonly number[]): number[] {
+export function reportBucketsFromWire(buckets: readonly number[]): number[] {
   const seen = new Set(buckets);
   const wrong = buckets.find((bucket) => !(bucket < REPORT_BUCKETS));
   if (wrong !== undefined || seen.size !== buckets.length) {
@@ -207,54 +219,64 @@ export function bucketsFromWire(buckets: readonly number[]): number[] {
 }
 
 function incarnationFromWire(m: drumline.v1.Incarnation.$Properties): Incarnation {
-  return { counter: uint(m.counter, "incarnation counter"), nonce: hex8(m.nonce, "incarnation nonce") };
+  return {
+    counter: checkUintField(m.counter, "incarnation counter"),
+    nonce: checkHex8BytesField(m.nonce, "incarnation nonce"),
+  };
 }
 
 function labelsFromWire(labels: { [k: string]: string } | null | undefined): Record<string, string> {
-  const entries = list(Object.entries(labels ?? {}), LIMITS.wireListMax, "labels");
-  return Object.fromEntries(entries.map(([key, value]) => [name(key, "label"), optionalName(value, "label value")]));
+  const entries = checkListField(Object.entries(labels ?? {}), LIMITS.wireListMax, "labels");
+  return Object.fromEntries(
+    entries.map(([key, value]) => [checkNameField(key, "label"), checkOptionalNameField(value, "label value")]),
+  );
 }
 
 function overloadFromWire(m: drumline.v1.HostOverload.$Properties): HostOverload {
   return {
-    rejectedPerSecond: uint(m.rejectedPerSecond, "rejectedPerSecond"),
-    busyPercent: uint(m.busyPercent, "busyPercent"),
-    shardIds: list(m.shardIds, LIMITS.wireListMax, "shardIds").map((shardId) => uint(shardId, "shardId")),
+    rejectedPerSecond: checkUintField(m.rejectedPerSecond, "rejectedPerSecond"),
+    busyPercent: checkUintField(m.busyPercent, "busyPercent"),
+    shardIds: checkListField(m.shardIds, LIMITS.wireListMax, "shardIds").map((shardId) =>
+      checkUintField(shardId, "shardId"),
+    ),
   };
 }
 
 function loadFromWire(m: drumline.v1.HostLoad.$Properties): HostLoad {
   return {
-    replicas: uint(m.replicas, "replicas"),
-    leaders: uint(m.leaders, "leaders"),
-    diskUsedBytes: uint(m.diskUsedBytes, "diskUsedBytes"),
-    diskFreeBytes: uint(m.diskFreeBytes, "diskFreeBytes"),
-    rssBytes: uint(m.rssBytes, "rssBytes"),
-    diskWriteMs: uint(m.diskWriteMs, "diskWriteMs"),
-    loopDelayMs: uint(m.loopDelayMs, "loopDelayMs"),
-    cpuPercent: uint(m.cpuPercent, "cpuPercent"),
-    diskSizeBytes: uint(m.diskSizeBytes, "diskSizeBytes"),
+    replicas: checkUintField(m.replicas, "replicas"),
+    leaders: checkUintField(m.leaders, "leaders"),
+    diskUsedBytes: checkUintField(m.diskUsedBytes, "diskUsedBytes"),
+    diskFreeBytes: checkUintField(m.diskFreeBytes, "diskFreeBytes"),
+    rssBytes: checkUintField(m.rssBytes, "rssBytes"),
+    diskWriteMs: checkUintField(m.diskWriteMs, "diskWriteMs"),
+    loopDelayMs: checkUintField(m.loopDelayMs, "loopDelayMs"),
+    cpuPercent: checkUintField(m.cpuPercent, "cpuPercent"),
+    diskSizeBytes: checkUintField(m.diskSizeBytes, "diskSizeBytes"),
     diskFull: m.diskFull === true,
-    writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),
-    writeMicros: uint(m.writeMicros, "writeMicros"),
+    writesPerSecond: checkUintField(m.writesPerSecond, "writesPerSecond"),
+    writeMicros: checkUintField(m.writeMicros, "writeMicros"),
     ...(m.overload ? { overload: overloadFromWire(m.overload) } : {}),
     ...(m.dataSizeBytes
-      ? { dataFreeBytes: uint(m.dataFreeBytes, "dataFreeBytes"), dataSizeBytes: uint(m.dataSizeBytes, "dataSizeBytes") }
+      ? {
+          dataFreeBytes: checkUintField(m.dataFreeBytes, "dataFreeBytes"),
+          dataSizeBytes: checkUintField(m.dataSizeBytes, "dataSizeBytes"),
+        }
       : {}),
     ...(m.heapLimitBytes
       ? {
-          heapLiveBytes: uint(m.heapLiveBytes, "heapLiveBytes"),
-          heapLimitBytes: uint(m.heapLimitBytes, "heapLimitBytes"),
+          heapLiveBytes: checkUintField(m.heapLiveBytes, "heapLiveBytes"),
+          heapLimitBytes: checkUintField(m.heapLimitBytes, "heapLimitBytes"),
         }
       : {}),
     ...(typeof m.heapDataBytes === "number"
-      ? { heapDataBytes: uint(m.heapDataBytes, "heapDataBytes"), heapFull: m.heapFull === true }
+      ? { heapDataBytes: checkUintField(m.heapDataBytes, "heapDataBytes"), heapFull: m.heapFull === true }
       : {}),
   };
 }
 
 function logInfoFromWire(m: drumline.v1.LogInfo.$Properties): LogInfo {
-  return { shardId: uint(m.shardId, "shardId"), replicaId: positive(m.replicaId, "replicaId") };
+  return { shardId: checkUintField(m.shardId, "shardId"), replicaId: checkPositiveField(m.replicaId, "replicaId") };
 }
 
 function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties {
@@ -299,28 +321,28 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
 const NO_PROGRESS: readonly MemberProgress[] = [];
 
 function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInfo {
-  const logEnd = { index: uint(m.lastIndex, "lastIndex"), term: uint(m.lastTerm, "lastTerm") };
+  const logEnd = { index: checkUintField(m.lastIndex, "lastIndex"), term: checkUintField(m.lastTerm, "lastTerm") };
   return {
-    shardId: uint(m.shardId, "shardId"),
-    replicaId: positive(m.replicaId, "replicaId"),
-    app: optionalName(m.app, "app"),
+    shardId: checkUintField(m.shardId, "shardId"),
+    replicaId: checkPositiveField(m.replicaId, "replicaId"),
+    app: checkOptionalNameField(m.app, "app"),
     isLeader: m.isLeader ?? false,
-    leaderId: uint(m.leaderId, "leaderId"),
-    term: uint(m.term, "term"),
+    leaderId: checkUintField(m.leaderId, "leaderId"),
+    term: checkUintField(m.term, "term"),
     role: roleFromWire(m.role),
     membership: m.membership ? membershipFromWire(m.membership) : undefined,
-    configChangeIndex: uint(m.configChangeIndex, "configChangeIndex"),
-    lineage: uint(m.lineage, "lineage"),
+    configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
+    lineage: checkUintField(m.lineage, "lineage"),
     pending: m.pending ?? false,
     incomplete: m.incomplete ?? false,
-    applied: uint(m.applied, "applied"),
-    commit: uint(m.commit, "commit"),
+    applied: checkUintField(m.applied, "applied"),
+    commit: checkUintField(m.commit, "commit"),
     progress: m.progress?.length
-      ? list(m.progress, LIMITS.wireMembersMax, "progress rows").map(progressFromWire)
+      ? checkListField(m.progress, LIMITS.wireMembersMax, "progress rows").map(progressFromWire)
       : NO_PROGRESS,
-    fault: text(m.fault, "fault"),
-    stateHash: text(m.stateHash, "stateHash"),
-    waiting: text(m.waiting, "waiting"),
+    fault: sanitizeTextField(m.fault, "fault"),
+    stateHash: sanitizeTextField(m.stateHash, "stateHash"),
+    waiting: sanitizeTextField(m.waiting, "waiting"),
     logEnd: logEnd.index === 0 ? undefined : logEnd,
     ...(m.load ? { load: shardLoadFromWire(m.load) } : {}),
     ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
@@ -334,8 +356,8 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
 function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal {
   return {
     accepts: m.accepts === "deletions" ? m.accepts : "nothing",
-    cause: REFUSAL_CAUSES.find((cause) => cause === m.cause) ?? "disk",
-    peerId: optionalName(m.peerId, "peerId"),
+    cause: WRITE_REFUSAL_CAUSES.find((cause) => cause === m.cause) ?? "disk",
+    peerId: checkOptionalNameField(m.peerId, "peerId"),
     takesEntries: m.takesEntries ?? false,
   };
 }
@@ -347,16 +369,16 @@ function refusalFromWire(m: drumline.v1.WriteRefusal.$Properties): WriteRefusal 
 const NEVER_SPLIT: SplitReport = { splitId: 0, phase: "open" };
 
 function splitFromWire(m: drumline.v1.SplitReport.$Properties): SplitReport {
-  const [splitId, phase] = [uint(m.splitId, "splitId"), SPLIT_PHASES[m.phase ?? 0]];
+  const [splitId, phase] = [checkUintField(m.splitId, "splitId"), SPLIT_PHASES[m.phase ?? 0]];
   if (phase === undefined) throw new MalformedError(`unknown split phase ${m.phase}`);
-  if (phase === "retired") return { splitId, phase, children: childrenFromWire(m.children) };
+  if (phase === "retired") return { splitId, phase, children: splitChildrenFromWire(m.children) };
   return splitId === 0 ? NEVER_SPLIT : { splitId, phase };
 }
 
 /** Decodes the new shards of a split, each with its first hash slot. */
-export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] | null | undefined): ChildSlots[] {
-  return list(children, 2, "children").map(({ shardId, firstSlot }) => {
-    return { shardId: positive(shardId, "shardId"), firstSlot: uint(firstSlot, "firstSlot") };
+export function splitChildrenFromWire(children: drumline.v1.SplitChild.$Properties[] | null | undefined): ChildSlots[] {
+  return checkListField(children, 2, "children").map(({ shardId, firstSlot }) => {
+    return { shardId: checkPositiveField(shardId, "shardId"), firstSlot: checkUintField(firstSlot, "firstSlot") };
   });
 }
 
@@ -367,44 +389,44 @@ export function childrenFromWire(children: drumline.v1.SplitChild.$Properties[] 
 function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
   const trouble: ApplyTrouble = {
     kind: m.kind === "stalled" || m.kind === "slow" || m.kind === "damaged" ? m.kind : "stuck",
-    index: uint(m.index, "index"),
-    lastIndex: uint(m.lastIndex, "lastIndex"),
+    index: checkUintField(m.index, "index"),
+    lastIndex: checkUintField(m.lastIndex, "lastIndex"),
     canRestart: m.canRestart ?? false,
   };
   return trouble.kind === "damaged"
-    ? { ...trouble, damage: text(m.damage, "damage"), servesOn: m.servesOn ?? false }
+    ? { ...trouble, damage: sanitizeTextField(m.damage, "damage"), servesOn: m.servesOn ?? false }
     : trouble;
 }
 
 /** Decodes the load of a shard, as hosts report it and as masters forward it to clients. */
 export function shardLoadFromWire(m: drumline.v1.ShardLoad.$Properties): ShardLoad {
   return {
-    writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),
-    readsPerSecond: uint(m.readsPerSecond, "readsPerSecond"),
-    bytesPerSecond: uint(m.bytesPerSecond, "bytesPerSecond"),
-    sizeBytes: uint(m.sizeBytes, "sizeBytes"),
-    ...(m.heapBytes ? { heapBytes: uint(m.heapBytes, "heapBytes") } : {}),
-    ...(m.items ? { items: uint(m.items, "items") } : {}),
-    ...(m.workBytes ? { workBytes: uint(m.workBytes, "workBytes") } : {}),
-    ...(m.copiedBytes ? { copiedBytes: uint(m.copiedBytes, "copiedBytes") } : {}),
-    ...(m.logBytes ? { logBytes: uint(m.logBytes, "logBytes") } : {}),
+    writesPerSecond: checkUintField(m.writesPerSecond, "writesPerSecond"),
+    readsPerSecond: checkUintField(m.readsPerSecond, "readsPerSecond"),
+    bytesPerSecond: checkUintField(m.bytesPerSecond, "bytesPerSecond"),
+    sizeBytes: checkUintField(m.sizeBytes, "sizeBytes"),
+    ...(m.heapBytes ? { heapBytes: checkUintField(m.heapBytes, "heapBytes") } : {}),
+    ...(m.items ? { items: checkUintField(m.items, "items") } : {}),
+    ...(m.workBytes ? { workBytes: checkUintField(m.workBytes, "workBytes") } : {}),
+    ...(m.copiedBytes ? { copiedBytes: checkUintField(m.copiedBytes, "copiedBytes") } : {}),
+    ...(m.logBytes ? { logBytes: checkUintField(m.logBytes, "logBytes") } : {}),
   };
 }
 
 function progressFromWire(m: drumline.v1.MemberProgress.$Properties): MemberProgress {
   return {
-    replicaId: positive(m.replicaId, "replicaId"),
-    match: uint(m.match, "match"),
-    silentMs: uint(m.silentMs, "silentMs"),
+    replicaId: checkPositiveField(m.replicaId, "replicaId"),
+    match: checkUintField(m.match, "match"),
+    silentMs: checkUintField(m.silentMs, "silentMs"),
     ...(m.copy ? { copy: copyFromWire(m.copy) } : {}),
-    ...(m.behindMs ? { behindMs: uint(m.behindMs, "behindMs") } : {}),
+    ...(m.behindMs ? { behindMs: checkUintField(m.behindMs, "behindMs") } : {}),
   };
 }
 
 function copyFromWire(m: drumline.v1.CopyProgress.$Properties): SnapshotTransferProgress {
   return {
-    sentBytes: uint(m.sentBytes, "sentBytes"),
-    totalBytes: uint(m.totalBytes, "totalBytes"),
-    bytesPerSecond: uint(m.bytesPerSecond, "bytesPerSecond"),
+    sentBytes: checkUintField(m.sentBytes, "sentBytes"),
+    totalBytes: checkUintField(m.totalBytes, "totalBytes"),
+    bytesPerSecond: checkUintField(m.bytesPerSecond, "bytesPerSecond"),
   };
 }

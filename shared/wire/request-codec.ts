@@ -16,9 +16,18 @@ import type {
   ReportReply,
   RequestFence,
 } from "../types/control.js";
-import { list, name, optionalName, positive, present, text, truncateForWire, uint } from "./check.js";
+import {
+  checkListField,
+  checkNameField,
+  checkOptionalNameField,
+  checkPositiveField,
+  checkRequiredField,
+  checkUintField,
+  sanitizeTextField,
+  truncateForWire,
+} from "./check.js";
 import { membersFromWire, membershipFromWire, membershipToWire, membersToWire } from "./membership-codec.js";
-import { bucketsFromWire, childrenFromWire } from "./report-codec.js";
+import { reportBucketsFromWire, splitChildrenFromWire } from "./report-codec.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -45,18 +54,18 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
 
 export function decodeReportReply(bytes: Uint8Array): ReportReply {
   const m = decodeMessage(v1.ReportReply, bytes);
-  const code = optionalName(m.refusalCode, "refusalCode");
+  const code = checkOptionalNameField(m.refusalCode, "refusalCode");
   return {
-    masterTerm: uint(m.masterTerm, "masterTerm"),
-    masterLineage: uint(m.masterLineage, "masterLineage"),
-    requests: list(m.requests, LIMITS.requestsPerReplyMax, "requests").map(requestFromWire),
-    refusal: code === "" ? undefined : { code, detail: text(m.refusalDetail, "refusalDetail") },
-    pullBuckets: bucketsFromWire(m.pullBuckets),
+    masterTerm: checkUintField(m.masterTerm, "masterTerm"),
+    masterLineage: checkUintField(m.masterLineage, "masterLineage"),
+    requests: checkListField(m.requests, LIMITS.requestsPerReplyMax, "requests").map(requestFromWire),
+    refusal: code === "" ? undefined : { code, detail: sanitizeTextField(m.refusalDetail, "refusalDetail") },
+    pullBuckets: reportBucketsFromWire(m.pullBuckets),
     pullAll: m.pullAll,
-    timeMs: uint(m.timeMs, "timeMs"),
-    downAfterMs: uint(m.downAfterMs, "downAfterMs"),
-    snapshotBytesPerSecond: uint(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
-    featureLevel: uint(m.featureLevel, "featureLevel"),
+    timeMs: checkUintField(m.timeMs, "timeMs"),
+    downAfterMs: checkUintField(m.downAfterMs, "downAfterMs"),
+    snapshotBytesPerSecond: checkUintField(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
+    featureLevel: checkUintField(m.featureLevel, "featureLevel"),
   };
 }
 
@@ -75,11 +84,11 @@ export function encodeHostResult(result: HostResult): Uint8Array {
 export function decodeHostResult(bytes: Uint8Array): HostResult {
   const m = decodeMessage(v1.HostResult, bytes);
   return {
-    requestId: name(m.requestId, "requestId"),
-    hostId: name(m.hostId, "hostId"),
+    requestId: checkNameField(m.requestId, "requestId"),
+    hostId: checkNameField(m.hostId, "hostId"),
     ok: m.ok,
-    code: optionalName(m.code, "code"),
-    detail: text(m.detail, "detail"),
+    code: checkOptionalNameField(m.code, "code"),
+    detail: sanitizeTextField(m.detail, "detail"),
   };
 }
 
@@ -90,23 +99,23 @@ function requestToWire(request: HostRequest): drumline.v1.HostRequest.$Propertie
 
 function requestFromWire(m: RequestMessage): HostRequest {
   return {
-    requestId: name(m.requestId, "requestId"),
-    operationId: uint(m.operationId, "operationId"),
-    shardId: positive(m.shardId, "shardId"),
-    fence: fenceFromWire(present(m.fence, "fence")),
+    requestId: checkNameField(m.requestId, "requestId"),
+    operationId: checkUintField(m.operationId, "operationId"),
+    shardId: checkPositiveField(m.shardId, "shardId"),
+    fence: fenceFromWire(checkRequiredField(m.fence, "fence")),
     action: actionFromWire(m),
   };
 }
 
 function fenceFromWire(m: drumline.v1.RequestFence.$Properties): RequestFence {
   return {
-    deploymentId: positive(m.deploymentId, "deploymentId"),
-    masterLineage: uint(m.masterLineage, "masterLineage"),
-    masterTerm: positive(m.masterTerm, "masterTerm"),
-    hostId: name(m.hostId, "hostId"),
-    incarnation: uint(m.incarnation, "incarnation"),
-    dataSetId: name(m.dataSetId, "dataSetId"),
-    ttlMs: positive(m.ttlMs, "ttlMs"),
+    deploymentId: checkPositiveField(m.deploymentId, "deploymentId"),
+    masterLineage: checkUintField(m.masterLineage, "masterLineage"),
+    masterTerm: checkPositiveField(m.masterTerm, "masterTerm"),
+    hostId: checkNameField(m.hostId, "hostId"),
+    incarnation: checkUintField(m.incarnation, "incarnation"),
+    dataSetId: checkNameField(m.dataSetId, "dataSetId"),
+    ttlMs: checkPositiveField(m.ttlMs, "ttlMs"),
   };
 }
 
@@ -152,35 +161,42 @@ function actionFromWire(m: RequestMessage): HostAction {
   // At most one of the action fields is present, because protobuf decoders keep only the last member of a oneof.
   if (m.create) {
     const initial = membersFromWire(m.create.initial);
-    const replicaId = positive(m.create.replicaId, "replicaId");
+    const replicaId = checkPositiveField(m.create.replicaId, "replicaId");
     if (!initial.has(replicaId)) throw new MalformedError(`replica ${replicaId} is not in its own initial members`);
-    return { kind: "create", replicaId, app: name(m.create.app, "app"), settings: settingsFromWire(m.create), initial };
+    return {
+      kind: "create",
+      replicaId,
+      app: checkNameField(m.create.app, "app"),
+      settings: settingsFromWire(m.create),
+      initial,
+    };
   }
   if (m.join) {
-    const replicaId = positive(m.join.replicaId, "replicaId");
-    return { kind: "join", replicaId, app: name(m.join.app, "app"), settings: settingsFromWire(m.join) };
+    const replicaId = checkPositiveField(m.join.replicaId, "replicaId");
+    return { kind: "join", replicaId, app: checkNameField(m.join.app, "app"), settings: settingsFromWire(m.join) };
   }
   if (m.joinWitness) {
-    const replicaId = positive(m.joinWitness.replicaId, "replicaId");
+    const replicaId = checkPositiveField(m.joinWitness.replicaId, "replicaId");
     return { kind: "joinWitness", replicaId, settings: settingsFromWire(m.joinWitness) };
   }
-  if (m.restart) return { kind: "restart", replicaId: positive(m.restart.replicaId, "replicaId") };
+  if (m.restart) return { kind: "restart", replicaId: checkPositiveField(m.restart.replicaId, "replicaId") };
   if (m.addNonVoting) return { kind: "addNonVoting", ...memberFromWire(m.addNonVoting) };
   if (m.addWitness) return { kind: "addWitness", ...memberFromWire(m.addWitness) };
-  if (m.transferLeader) return { kind: "transferLeader", replicaId: positive(m.transferLeader.replicaId, "replicaId") };
+  if (m.transferLeader)
+    return { kind: "transferLeader", replicaId: checkPositiveField(m.transferLeader.replicaId, "replicaId") };
   if (m.promote) return { kind: "promote", ...memberFromWire(m.promote) };
   if (m.remove) {
-    const configChangeIndex = uint(m.remove.configChangeIndex, "configChangeIndex");
-    return { kind: "remove", replicaId: positive(m.remove.replicaId, "replicaId"), configChangeIndex };
+    const configChangeIndex = checkUintField(m.remove.configChangeIndex, "configChangeIndex");
+    return { kind: "remove", replicaId: checkPositiveField(m.remove.replicaId, "replicaId"), configChangeIndex };
   }
-  if (m.stop) return { kind: "stop", replicaId: positive(m.stop.replicaId, "replicaId") };
+  if (m.stop) return { kind: "stop", replicaId: checkPositiveField(m.stop.replicaId, "replicaId") };
   if (m.goOnAlone) {
     const { replicaId, lineage, lastIndex, lastTerm } = m.goOnAlone;
     return {
       kind: "goOnAlone",
-      replicaId: positive(replicaId, "replicaId"),
-      lineage: uint(lineage, "lineage"),
-      logEnd: { index: positive(lastIndex, "lastIndex"), term: positive(lastTerm, "lastTerm") },
+      replicaId: checkPositiveField(replicaId, "replicaId"),
+      lineage: checkUintField(lineage, "lineage"),
+      logEnd: { index: checkPositiveField(lastIndex, "lastIndex"), term: checkPositiveField(lastTerm, "lastTerm") },
     };
   }
   if (m.restore) {
@@ -188,43 +204,49 @@ function actionFromWire(m: RequestMessage): HostAction {
     const kind = "restore";
     return {
       kind,
-      replicaId: positive(replicaId, "replicaId"),
-      from: name(from, "source"),
-      lineage: uint(lineage, "lineage"),
+      replicaId: checkPositiveField(replicaId, "replicaId"),
+      from: checkNameField(from, "source"),
+      lineage: checkUintField(lineage, "lineage"),
     };
   }
-  if (m.removeData) return { kind: "removeData", replicaId: positive(m.removeData.replicaId, "replicaId") };
+  if (m.removeData) return { kind: "removeData", replicaId: checkPositiveField(m.removeData.replicaId, "replicaId") };
   return splitActionFromWire(m);
 }
 
 function splitActionFromWire(m: RequestMessage): HostAction {
   const ids = (of: drumline.v1.SplitAction.$Properties) => {
-    return { replicaId: positive(of.replicaId, "replicaId"), splitId: positive(of.splitId, "splitId") };
+    return {
+      replicaId: checkPositiveField(of.replicaId, "replicaId"),
+      splitId: checkPositiveField(of.splitId, "splitId"),
+    };
   };
   if (m.freeze) return { kind: "freeze", ...ids(m.freeze) };
   if (m.thaw) return { kind: "thaw", ...ids(m.thaw) };
-  if (m.retire) return { kind: "retire", ...ids(m.retire), children: childrenFromWire(m.retire.children) };
+  if (m.retire) return { kind: "retire", ...ids(m.retire), children: splitChildrenFromWire(m.retire.children) };
   if (m.createChildren) {
     return {
       kind: "createChildren",
       ...ids(m.createChildren),
-      parentShardId: positive(m.createChildren.parentShardId, "parentShardId"),
+      parentShardId: checkPositiveField(m.createChildren.parentShardId, "parentShardId"),
       settings: settingsFromWire(m.createChildren),
-      children: list(m.createChildren.children, 2, "children").map(childFromWire),
+      children: checkListField(m.createChildren.children, 2, "children").map(childFromWire),
     };
   }
   throw new MalformedError("request without an action that this version knows");
 }
 
 function childFromWire(m: drumline.v1.NewChild.$Properties): NewChild {
-  const membership = membershipFromWire(present(m.membership, "membership"));
-  const replicaId = positive(m.replicaId, "replicaId");
+  const membership = membershipFromWire(checkRequiredField(m.membership, "membership"));
+  const replicaId = checkPositiveField(m.replicaId, "replicaId");
   if (!membership.voters.has(replicaId) && !membership.nonVotings.has(replicaId)) {
     throw new MalformedError(`replica ${replicaId} is no member with data of its own shard`);
   }
-  const slots = { firstSlot: uint(m.firstSlot, "firstSlot"), lastSlot: uint(m.lastSlot, "lastSlot") };
+  const slots = {
+    firstSlot: checkUintField(m.firstSlot, "firstSlot"),
+    lastSlot: checkUintField(m.lastSlot, "lastSlot"),
+  };
   return {
-    shardId: positive(m.shardId, "shardId"),
+    shardId: checkPositiveField(m.shardId, "shardId"),
     replicaId,
     membership,
     ...slots,
@@ -234,18 +256,18 @@ function childFromWire(m: drumline.v1.NewChild.$Properties): NewChild {
 
 function memberFromWire(m: drumline.v1.MemberAction.$Properties) {
   return {
-    replicaId: positive(m.replicaId, "replicaId"),
-    target: name(m.target, "target"),
-    configChangeIndex: uint(m.configChangeIndex, "configChangeIndex"),
+    replicaId: checkPositiveField(m.replicaId, "replicaId"),
+    target: checkNameField(m.target, "target"),
+    configChangeIndex: checkUintField(m.configChangeIndex, "configChangeIndex"),
   };
 }
 
 function settingsFromWire(m: { settings?: drumline.v1.ReplicaSettings.$Properties | null }): ReplicaSettings {
-  const settings = present(m.settings, "settings");
+  const settings = checkRequiredField(m.settings, "settings");
   return {
-    electionTicks: positive(settings.electionTicks, "electionTicks"),
-    heartbeatTicks: positive(settings.heartbeatTicks, "heartbeatTicks"),
-    snapshotEntries: uint(settings.snapshotEntries, "snapshotEntries"),
-    compactionOverhead: uint(settings.compactionOverhead, "compactionOverhead"),
+    electionTicks: checkPositiveField(settings.electionTicks, "electionTicks"),
+    heartbeatTicks: checkPositiveField(settings.heartbeatTicks, "heartbeatTicks"),
+    snapshotEntries: checkUintField(settings.snapshotEntries, "snapshotEntries"),
+    compactionOverhead: checkUintField(settings.compactionOverhead, "compactionOverhead"),
   };
 }

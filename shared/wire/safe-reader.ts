@@ -128,7 +128,7 @@ const DELIMITED = 2;
  * field, and `parts` holds the field's encoded elements in order. Reads only the tags, and skips the values. Throws
  * MalformedError.
  */
-export function splitMessage(
+export function splitOffRepeatedField(
   bytes: Uint8Array,
   field: number,
 ): { readonly rest: Uint8Array; readonly parts: readonly Uint8Array[] } {

@@ -5,7 +5,7 @@
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { uint } from "./check.js";
+import { checkUintField } from "./check.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -67,7 +67,7 @@ export function splitSignature(bytes: Uint8Array): MessageAndSignature {
       certificates,
       signature: signature.signature,
       sender: sender ?? new Uint8Array(),
-      number: uint(number, "number"),
+      number: checkUintField(number, "number"),
     },
   };
 }

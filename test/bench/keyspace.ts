@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { Deadline } from "../../deploy/cli/local/wait.js";
-import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
 
 const CALLERS = 256;
@@ -19,7 +19,7 @@ const ROUNDS = 9;
 const START_MS = 120_000;
 const PUTS = Array.from({ length: 4_096 }, (_, at) => {
   const key = `key-${at}`;
-  return { key, command: encodeKvCommand({ op: "put", key: kvBytes(key), value: new Uint8Array(16) }) };
+  return { key, command: encodeKvCommand({ op: "put", key: encodeKvText(key), value: new Uint8Array(16) }) };
 });
 
 const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;

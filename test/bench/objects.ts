@@ -10,7 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { eventually } from "../kit/wait.js";
@@ -54,7 +54,7 @@ async function compare(drumline: ObjectClient, shards: ShardClient, rawIds: read
     return notes[key]?.write(text(n)) ?? assert.fail();
   };
   const put: Load = (n) => {
-    const command = encodeKvCommand({ op: "put", key: kvBytes(`note ${n % KEYS}`), value: kvBytes(text(n)) });
+    const command = encodeKvCommand({ op: "put", key: encodeKvText(`note ${n % KEYS}`), value: encodeKvText(text(n)) });
     return shards.propose(rawIds[(n % KEYS) % SHARDS] ?? 0, command, LONG_TIMEOUT);
   };
   const loads: Record<string, Load> = {

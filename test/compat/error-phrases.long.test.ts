@@ -15,7 +15,7 @@ import { STABLE_ERROR_PHRASES } from "../../shared/codec/older-peers.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, type OpError } from "../../shared/errors.js";
 import { shardTimeOfRefusal } from "../../shared/objects/deadline.js";
-import { createOperationCaller, operationCall } from "../../shared/objects/operations.js";
+import { createShardOperationCaller, encodeShardOperationCall } from "../../shared/objects/operations.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
@@ -75,9 +75,9 @@ function cases(): Case[] {
   return [
     { call: { ...command("add", [1]), type: "hall" }, reason: "unknownHere" },
     { call: command("none", []), reason: "unknownHere" },
-    { call: operationCall(1, "find", find), reason: "unknownEverywhere" },
-    { call: { ...operationCall(1, "status", undefined), name: "none" }, reason: "unknownOperation" },
-    { call: operationCall(1, "import", { records, replace: false }), reason: "unknownRecordType" },
+    { call: encodeShardOperationCall(1, "find", find), reason: "unknownEverywhere" },
+    { call: { ...encodeShardOperationCall(1, "status", undefined), name: "none" }, reason: "unknownOperation" },
+    { call: encodeShardOperationCall(1, "import", { records, replace: false }), reason: "unknownRecordType" },
     { call: { ...command("add", [1]), id: undefined }, reason: "isCommand" },
     { call: command("add", [1]), isWatch: true, reason: "isCommand" },
     { call: command("add", ["one"]), reason: "schemaMismatch" },
@@ -98,7 +98,7 @@ async function errorOf(shards: ShardClient, { call, isWatch }: Case): Promise<Op
 
 /** Checks one good record, then one of an unknown type, and resolves to the second error. Nothing may be written. */
 async function dryRun(shards: ShardClient, run: typeof importRecords): Promise<unknown> {
-  const operate = createOperationCaller((call) => shards.callObject(call, LONG_TIMEOUT));
+  const operate = createShardOperationCaller((call) => shards.callObject(call, LONG_TIMEOUT));
   const target: Parameters<typeof run>[1] = {
     operate,
     shardOf: async () => 1,

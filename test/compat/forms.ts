@@ -5,14 +5,14 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { basename, dirname, join } from "node:path";
 import { open } from "lmdb";
-import { decodeCommand } from "../../master/db/index.js";
+import { decodeMasterCommand } from "../../master/db/index.js";
 import { lmdbOptions } from "../../nodehost/lmdb/index.js";
 import { lmdbCheckpointFactory, openWalLogDb } from "../../nodehost/logdb/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { type EntryBlock, EntryType, entriesOf } from "../../shared/raft/block.js";
-import { FLAG_BLOCK_METADATA, FLAGS_OFFSET, VERSION_OFFSET } from "../../shared/raft/block-check.js";
+import { BLOCK_FLAGS_OFFSET, BLOCK_VERSION_OFFSET, FLAG_BLOCK_METADATA } from "../../shared/raft/block-check.js";
 
 const env = createRealEnv();
 const files = createRealFiles();
@@ -118,9 +118,9 @@ export async function* blocksOf(
 }
 
 function* blockForms(bytes: Uint8Array): Generator<string> {
-  const version = `block ${bytes[VERSION_OFFSET]}`;
+  const version = `block ${bytes[BLOCK_VERSION_OFFSET]}`;
   yield version;
-  if (((bytes[FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0) yield `${version} of metadata`;
+  if (((bytes[BLOCK_FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0) yield `${version} of metadata`;
 }
 
 function* objectForms(block: EntryBlock): Generator<string> {
@@ -134,6 +134,6 @@ function* commandForms(block: EntryBlock): Generator<string> {
   for (const { type, cmd } of entriesOf(block)) {
     if (type !== EntryType.Application) continue;
     const version = `command of shard 0 ${cmd[0]}`;
-    yield cmd[0] === 1 ? version : `${version}, ${decodeCommand(cmd).kind}`;
+    yield cmd[0] === 1 ? version : `${version}, ${decodeMasterCommand(cmd).kind}`;
   }
 }

@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
-import { SnapshotFrames } from "../../nodehost/objects/state/snapshot.js";
-import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
+import { SnapshotFrameParser } from "../../nodehost/objects/state/snapshot.js";
+import { TableCache } from "../../nodehost/objects/table/slot-cache.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../kit/data-model.js";
 import { ObjectShards, snapshotOf } from "../kit/object-shards.js";
@@ -24,8 +24,8 @@ async function loadMachines(release: string): Promise<(() => ObjectMachine)[]> {
   const { ObjectMachine: OldMachine }: { ObjectMachine: typeof ObjectMachine } = await import(pathToFileURL(file).href);
   return [
     () => new OldMachine(2, new Map(), OLD_OPTIONS),
-    () => new ObjectMachine(2, new Map(), { cache: new SlotCache(0) }),
-    () => new ObjectMachine(2, new Map(), { cache: new SlotCache(4_000) }),
+    () => new ObjectMachine(2, new Map(), { cache: new TableCache(0) }),
+    () => new ObjectMachine(2, new Map(), { cache: new TableCache(4_000) }),
   ];
 }
 
@@ -37,7 +37,7 @@ async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Arr
 function framesOf(chunks: readonly Uint8Array[]): unknown {
   const objects: string[] = [];
   const others: string[] = [];
-  const frames = new SnapshotFrames({
+  const frames = new SnapshotFrameParser({
     onHead() {},
     onFrame: (section, bytes, start, end) =>
       void (section === "objects" ? objects : others).push(bytes.toString("hex", start, end)),

@@ -12,7 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { encodeKvCommand, type KvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText, type KvCommand } from "../../nodehost/apps/index.js";
 import type { Membership, NodeHostInfo } from "../../nodehost/index.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import type { HostClient } from "../../shared/client/index.js";
@@ -325,14 +325,14 @@ async function writeRound({ shard, round, pairs, client }: Round): Promise<void>
     const key = `${shard.name}-${round}-${i}`;
     // One value is empty, one is long, and all byte values occur.
     const value = i === 0 ? "" : text(i === 1 ? 3_000 : random.int(60));
-    await kv({ op: "put", key: kvBytes(key), value: Buffer.from(value, "latin1") });
+    await kv({ op: "put", key: encodeKvText(key), value: Buffer.from(value, "latin1") });
     pairs.set(key, value);
   }
   const first = `${shard.name}-${round}-2`;
-  await kv({ op: "append", key: kvBytes(first), value: kvBytes("+more") });
+  await kv({ op: "append", key: encodeKvText(first), value: encodeKvText("+more") });
   pairs.set(first, `${pairs.get(first)}+more`);
   const gone = `${shard.name}-${round}-3`;
-  await kv({ op: "delete", key: kvBytes(gone) });
+  await kv({ op: "delete", key: encodeKvText(gone) });
   pairs.delete(gone);
 }
 
@@ -361,13 +361,18 @@ async function underSession({ shard, round, pairs, client }: Round): Promise<Rec
     for (const text of ["a", "b"]) pairs.set(`${key}${text}`, text);
     return [await last(commands)];
   }
-  const bytes = kvBytes(key);
-  const absent = kvBytes(`${key}-gone`);
-  const append = (text: string): Uint8Array => encodeKvCommand({ op: "append", key: bytes, value: kvBytes(text) });
+  const bytes = encodeKvText(key);
+  const absent = encodeKvText(`${key}-gone`);
+  const append = (text: string): Uint8Array => encodeKvCommand({ op: "append", key: bytes, value: encodeKvText(text) });
   const once = await last([append("once"), append(", and once")]);
   pairs.set(key, "once, and once");
-  const create = encodeKvCommand({ op: "compareAndSet", key: absent, expected: undefined, value: kvBytes("never") });
-  const refused = await last([encodeKvCommand({ op: "put", key: absent, value: kvBytes("there") }), create]);
+  const create = encodeKvCommand({
+    op: "compareAndSet",
+    key: absent,
+    expected: undefined,
+    value: encodeKvText("never"),
+  });
+  const refused = await last([encodeKvCommand({ op: "put", key: absent, value: encodeKvText("there") }), create]);
   const remove = encodeKvCommand({ op: "delete", key: absent });
   await withRetry(() => client.propose(shardId, remove, { timeoutMs: MAX_WAIT_MS }));
   return [once, refused];

@@ -4,7 +4,7 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { ObjectClient, ObjectRecord } from "../../nodehost/objects.js";
 import type { HostClient } from "../../shared/client/index.js";
-import { SLOTS, slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { eventually } from "../kit/wait.js";
 import { BANK, type Bank, everyValue, type Objects } from "./bank-app.js";
 import type { Build } from "./build.js";
@@ -22,7 +22,8 @@ const EXPORT = join("objects", "export.jsonl");
 /** The first key with this beginning that belongs to the shard at this position in the keyspace. */
 export function keyIn(position: number, beginning: string): string {
   for (let i = 0; ; i++) {
-    if (Math.floor((slotOf(`${beginning}-${i}`) * SHARDS) / SLOTS) === position) return `${beginning}-${i}`;
+    if (Math.floor((hashKeyToSlot(`${beginning}-${i}`) * SHARDS) / KEYSPACE_SLOT_COUNT) === position)
+      return `${beginning}-${i}`;
   }
 }
 

@@ -16,8 +16,8 @@ import {
   type ObjectRecord,
   serveObjects,
 } from "../../nodehost/objects.js";
-import { SLOTS, slotOf } from "../../shared/codec/slots.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { all } from "../kit/data-model.js";
 import { volume } from "../kit/volume.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
@@ -121,7 +121,7 @@ for (const release of volume([newestRecording()], recordings())) {
 
     // The recording ends with a paused scheduler.
     await command("scheduler", "resume");
-    const isRaised = (host: NodeHost): boolean => host.featureLevelOf(shardIds[0] ?? 0) === FEATURE_LEVEL;
+    const isRaised = (host: NodeHost): boolean => host.featureLevelOf(shardIds[0] ?? 0) === FEATURE_LEVEL_MAX;
     await eventually("the feature level rises", () => hosts.every(isRaised));
     // A command makes the shard take the new level.
     await drumline.object<Bank["Wallet"]>("wallet", payer).pay(waiting[0]?.till ?? "", 5);
@@ -152,7 +152,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const opening = OldHost.open({ raftAddress: raftOf(HOSTS[0] ?? ""), dataDir: join(top, "host-1") });
     const closing = opening.then((host) => host.close());
     // Rollback becomes impossible only if the level has risen.
-    if (PEERS.some((peer) => peer.release === release && peer.featureLevel === FEATURE_LEVEL)) await closing;
+    if (PEERS.some((peer) => peer.release === release && peer.featureLevel === FEATURE_LEVEL_MAX)) await closing;
     else await assert.rejects(closing, { code: "DL_ERR_VERSION" });
   });
 
@@ -164,7 +164,7 @@ for (const release of volume([newestRecording()], recordings())) {
     const host = await reopened.host(join(top, "imported"), machine);
     for (const shardId of shardIds) await host.waitReady(shardId, LONG_TIMEOUT);
     const query = async (type: string, key: string, name: string): Promise<unknown> => {
-      const shardId = shardIds[Math.floor((slotOf(key) * shardIds.length) / SLOTS)] ?? 0;
+      const shardId = shardIds[Math.floor((hashKeyToSlot(key) * shardIds.length) / KEYSPACE_SLOT_COUNT)] ?? 0;
       const call = { shardId, type, key, name, args: encodeValue([], "args") };
       return decodeValue((await callAny([host], call)).value);
     };

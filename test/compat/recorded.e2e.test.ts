@@ -6,9 +6,21 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { applyBytes, encodeSnapshot, MasterState, type MasterView, SnapshotDecoder } from "../../master/db/index.js";
+import {
+  applyEncodedMasterCommand,
+  encodeMasterSnapshot,
+  MasterSnapshotDecoder,
+  MasterState,
+  type MasterView,
+} from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
-import { decodeKvAnswer, decodeKvNumber, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import {
+  decodeKvAnswer,
+  decodeKvNumber,
+  encodeKvCommand,
+  encodeKvQuery,
+  encodeKvText,
+} from "../../nodehost/apps/index.js";
 import type { NodeHost, SessionState } from "../../nodehost/index.js";
 import { SnapshotParser } from "../../nodehost/rsm/snapshot-parser.js";
 import { crc32 } from "../../shared/codec/crc32.js";
@@ -168,7 +180,7 @@ for (const release of volume([newestRecording()], recordings())) {
     }
     // The repeated proposals must not have been applied again.
     for (const { host, recorded } of hosts) await checkHost(host, recorded, recording);
-    const command = encodeKvCommand({ op: "put", key: kvBytes("new"), value: kvBytes("pair") });
+    const command = encodeKvCommand({ op: "put", key: encodeKvText("new"), value: encodeKvText("pair") });
     for (const { shardId } of recording.shards.filter(({ app }) => app !== "notes")) {
       assert.equal((await propose(shardId, command))?.value, 0);
     }
@@ -180,13 +192,13 @@ function backedUp(top: string, { exports }: Recording): { readonly index: number
   const from = join(top, exports.find(({ shardId }) => shardId === 0)?.directory ?? "");
   const { index } = JSON.parse(readFileSync(join(from, "export.json"), "utf8"));
   const parser = new SnapshotParser({ crc32, file: from, code: "DL_ERR_LOGDB_CORRUPT" });
-  const decoder = new SnapshotDecoder();
+  const decoder = new MasterSnapshotDecoder();
   for (const payload of parser.feed(readFileSync(join(from, "snapshot.dls")))) decoder.push(payload);
   return { index, state: decoder.finish().view() };
 }
 
 function stateBytes(view: MasterView): Uint8Array {
-  return Buffer.concat([...encodeSnapshot(view)]);
+  return Buffer.concat([...encodeMasterSnapshot(view)]);
 }
 
 for (const release of volume([newestRecording()], recordings())) {
@@ -231,7 +243,8 @@ for (const release of volume([newestRecording()], recordings())) {
       const replayed = new MasterState();
       for await (const { block } of blocksOf(join(top, name))) {
         for (const entry of entriesOf(block)) {
-          if (entry.type === EntryType.Application && entry.index <= index) applyBytes(replayed, entry.cmd);
+          if (entry.type === EntryType.Application && entry.index <= index)
+            applyEncodedMasterCommand(replayed, entry.cmd);
         }
       }
       assert.deepEqual(stateBytes(replayed.view()), stateBytes(state), name);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
-import { deriveTiming } from "../../master/detect/index.js";
+import { deriveDetectorTiming } from "../../master/detect/index.js";
 import { Master } from "../../master/loop/index.js";
 import type { MasterMember } from "../../master/members/index.js";
 import { builtinApps } from "../../nodehost/apps/index.js";
@@ -25,7 +25,7 @@ import { apiOf, HOSTS, MASTERS, raftOf, takePlaces } from "./places.js";
 import type { Recording } from "./recording.js";
 
 const RTT_MS = 20;
-const TIMING = deriveTiming(10_000);
+const TIMING = deriveDetectorTiming(10_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10_000, compactionOverhead: 1_000 };
 
 /** The directories of the hosts and masters of a recording. */

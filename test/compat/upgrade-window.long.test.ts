@@ -8,22 +8,22 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import * as admin from "../../master/api/index.js";
-import { deriveTiming } from "../../master/detect/index.js";
+import { deriveDetectorTiming } from "../../master/detect/index.js";
 import * as masters from "../../master/loop/index.js";
 import { KvClient, kvApp } from "../../nodehost/apps/index.js";
 import * as library from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { MasterClient, ShardClient } from "../../shared/client/index.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { operationCall } from "../../shared/objects/operations.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { encodeShardOperationCall } from "../../shared/objects/operations.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { createSteadyEnv } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { oldBuild, PEERS } from "./old-build.js";
 import { releases } from "./pack.js";
 
-const TIMING = deriveTiming(4_000);
+const TIMING = deriveDetectorTiming(4_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 const WAYS_OUT = /upgrade one release at a time, or stop all processes and start them with 0\.\d/;
@@ -127,7 +127,7 @@ for (const release of releases().filter((one) => !PEERS.some((peer) => peer.rele
     const newClient = new ShardClient(async () => addresses);
     t.after(() => newClient.close());
     const refusal = { code: "DL_ERR_VERSION", outcome: "rejected", message: WAYS_OUT };
-    await assert.rejects(newClient.callObject(operationCall(1, "status", undefined), LONG_TIMEOUT), refusal);
+    await assert.rejects(newClient.callObject(encodeShardOperationCall(1, "status", undefined), LONG_TIMEOUT), refusal);
 
     await machines.start(2, TODAY);
     const isTold = (name: string): boolean => WAYS_OUT.test(machines.warnings.get(name) ?? "");
@@ -143,7 +143,7 @@ for (const release of releases().filter((one) => !PEERS.some((peer) => peer.rele
 
     await machines.stopAll();
     for (const number of MACHINES) await machines.start(number, TODAY);
-    await eventually("the level rises", async () => (await control.status()).featureLevel === FEATURE_LEVEL);
+    await eventually("the level rises", async () => (await control.status()).featureLevel === FEATURE_LEVEL_MAX);
     await write("after the upgrade", MACHINES);
     for (const key of written) assert.equal(Buffer.from((await kv.get(key, LONG_TIMEOUT)) ?? []).toString(), key);
     assert.deepEqual(machines.faults, []);

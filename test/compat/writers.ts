@@ -9,8 +9,8 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   KvStatus,
-  kvBytes,
 } from "../../nodehost/apps/index.js";
 import type { ProposeAnswer, ShardClient } from "../../shared/client/index.js";
 import type { Operation } from "../kit/linearizability/history.js";
@@ -91,7 +91,7 @@ export class Writers {
   async #append(process: number, writer: Writer, key: string): Promise<boolean> {
     const value = `(${++this.#serial})`;
     const call = { process, key, input: { op: "append", value } as const, callMs: performance.now() };
-    const command = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+    const command = encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) });
     try {
       const answer = await writer.propose(command);
       if (answer.value !== KvStatus.Ok) throw new Error(`kv answered status ${answer.value}`);
@@ -109,7 +109,7 @@ export class Writers {
 
   async #read(process: number, client: ShardClient, key: string): Promise<void> {
     const callMs = performance.now();
-    const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+    const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
     const bytes = await client.read(Number.parseInt(key, 10), query, LONG_TIMEOUT);
     const { found, bytes: value } = decodeKvAnswer(bytes ?? new Uint8Array(1));
     const output = { op: "get", value: found ? Buffer.from(value).toString() : null } as const;

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { AUTO_SPLIT_BYTES } from "../../master/plan/split/auto-shards.js";
 import { connect } from "../../nodehost/objects.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
 
@@ -43,7 +43,7 @@ test("a keyspace with automatic shards gets one for each new host, and none for 
     cluster.run([...line.split(" "), "--master", cluster.masters[0]?.apiAddress ?? ""]);
   await limit.until(
     "the host has raised the level",
-    async () => (await control.status()).featureLevel === FEATURE_LEVEL,
+    async () => (await control.status()).featureLevel === FEATURE_LEVEL_MAX,
   );
   await drumline("keyspace create main --app pages --shards auto --voters 1 --wait");
   const client = await connect(cluster.hosts[0]?.apiAddress ?? "", { timeoutMs: HANG_MS });

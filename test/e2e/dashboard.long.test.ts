@@ -7,7 +7,7 @@ import { after, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
 import { startHttpServer } from "../../deploy/server/http-server.js";
 import { answerDashboardQuery } from "../../master/api/dashboard/dashboard-queries.js";
-import { createDashboard, type MasterDashboardAddress } from "../../master/dashboard/index.js";
+import { createDashboardHandler, type MasterDashboardAddress } from "../../master/dashboard/index.js";
 import type { ReportStore } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -48,7 +48,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
       const json = JSON.stringify({ ...answer, head: { ...answer.head, ...head } });
       return json.replaceAll("name-7", JSON.stringify(MARKUP).slice(1, -1));
     };
-    const pages = createDashboard({ env, ask });
+    const pages = createDashboardHandler({ env, ask });
     const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     server = await startHttpServer({ address: "127.0.0.1:0", pages, ...probes });
     browser = await openBrowser();
@@ -173,7 +173,11 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     const ask = (question: string): Promise<string> =>
       answerDashboardQuery({ ...silent, slicer: new TimeSlicer(env, 500), about: ABOUT }, question);
     const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
-    const other = await startHttpServer({ address: "127.0.0.1:0", pages: createDashboard({ env, ask }), ...probes });
+    const other = await startHttpServer({
+      address: "127.0.0.1:0",
+      pages: createDashboardHandler({ env, ask }),
+      ...probes,
+    });
     try {
       await page.goto(`http://${other.address}/`);
       const words = "host-0:7500 is not reporting: its 2 replicas will be replaced in 6 s, unless it returns.";
@@ -191,7 +195,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
       answerDashboardQuery({ ...small, slicer: new TimeSlicer(env, 500), about: ABOUT }, question);
     const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
     for (const _ of [1, 2, 3]) {
-      const pages = createDashboard({ env, ask, masters });
+      const pages = createDashboardHandler({ env, ask, masters });
       others.push(await startHttpServer({ address: "127.0.0.1:0", pages, ...probes }));
     }
     try {

@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { Client, credentials } from "@grpc/grpc-js";
 import { encodeValue } from "../../nodehost/objects.js";
 import type { ObjectCall } from "../../shared/objects/port.js";
-import { CALLS, type CallsReplySent, errorFromWire } from "../../shared/wire/index.js";
+import { CALLS_STREAM_METHOD, errorFromWire, type OutgoingCallsReply } from "../../shared/wire/index.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 
 type Command = Pick<ObjectCall, "shardId" | "type" | "key" | "name" | "args">;
@@ -25,8 +25,12 @@ export class CrowdStream {
   private constructor(address: string, command: Command) {
     this.#command = command;
     this.#client = new Client(address, credentials.createInsecure());
-    this.#duplex = this.#client.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize);
-    this.#duplex.on("data", (reply: CallsReplySent) => this.#take(reply));
+    this.#duplex = this.#client.makeBidiStreamRequest(
+      CALLS_STREAM_METHOD.path,
+      CALLS_STREAM_METHOD.requestSerialize,
+      CALLS_STREAM_METHOD.responseDeserialize,
+    );
+    this.#duplex.on("data", (reply: OutgoingCallsReply) => this.#take(reply));
     this.#duplex.on("error", (error) => this.errors.push(String(error)));
   }
 
@@ -63,7 +67,7 @@ export class CrowdStream {
     this.#client.close();
   }
 
-  #take({ answers, windowCalls }: CallsReplySent): void {
+  #take({ answers, windowCalls }: OutgoingCallsReply): void {
     this.window ||= windowCalls ?? 0;
     for (const { id, error } of answers ?? []) {
       if (this.#queries.delete(id ?? 0)) continue;

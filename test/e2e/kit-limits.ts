@@ -14,9 +14,9 @@ import {
   valueToJson,
 } from "../../nodehost/objects.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../shared/codec/slots.js";
 import { isOpError } from "../../shared/errors.js";
-import { type ObjectShardStatus, operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall, type ObjectShardStatus } from "../../shared/objects/operations.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { MAIN, tempDir } from "../kit/end-to-end.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
@@ -122,7 +122,7 @@ export class LimitsDeployment {
 
   /** The status of the one shard with this key, which also works while other hosts are away. */
   async status(keyspace: Keyspace, key: string): Promise<ObjectShardStatus> {
-    const call = operationCall(this.shardIdOf(keyspace, key), "status", undefined);
+    const call = encodeShardOperationCall(this.shardIdOf(keyspace, key), "status", undefined);
     this.#shards ??= new ShardClient(this.#registry ?? assert.fail("not started"));
     return decodeValue((await this.#shards.callObject(call, LONG_TIMEOUT)).value) as ObjectShardStatus;
   }
@@ -198,7 +198,7 @@ export class LimitsDeployment {
   }
 
   #shardOf(keyspace: Keyspace, key: string) {
-    const slot = slotOf(key);
+    const slot = hashKeyToSlot(key);
     const found = [...(this.#registry?.shards.values() ?? [])].find(
       ({ slots }) => slots?.keyspace === keyspace && slots.firstSlot <= slot && slot <= slots.lastSlot,
     );

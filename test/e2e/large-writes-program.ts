@@ -7,7 +7,7 @@ import { open } from "../../deploy/server/index.js";
 import { KvClient } from "../../nodehost/kv.js";
 import { connect, type ObjectStorage } from "../../nodehost/objects.js";
 import { ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { SLOTS, slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import { isOpError } from "../../shared/errors.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { Box } from "./large-writes-app.js";
@@ -27,7 +27,7 @@ interface Store {
 }
 
 const [storage = "", place = ""] = process.argv.slice(2);
-const isOfLastShard = (key: string): boolean => slotOf(key) >= 0.75 * SLOTS;
+const isOfLastShard = (key: string): boolean => hashKeyToSlot(key) >= 0.75 * KEYSPACE_SLOT_COUNT;
 const allKeys = Array.from({ length: 2 * WRITES_MAX }, (_, n) => `box-${n}`);
 const keys = allKeys.filter((key) => !isOfLastShard(key)).slice(0, WRITES_MAX);
 const smallKey = allKeys.find(isOfLastShard) ?? "";
@@ -48,7 +48,7 @@ async function objects(): Promise<Store> {
 
 async function pairs(): Promise<Store> {
   const shards = new ShardClient(await ShardRegistry.open(place.split(",")));
-  const kv = (key: string) => new KvClient(shards, 1 + Math.floor((4 * slotOf(key)) / SLOTS));
+  const kv = (key: string) => new KvClient(shards, 1 + Math.floor((4 * hashKeyToSlot(key)) / KEYSPACE_SLOT_COUNT));
   return {
     put: (key, value) => kv(key).put(key, value, LONG_TIMEOUT),
     sizeOf: async (key) => (await kv(key).get(key, LONG_TIMEOUT))?.length ?? 0,

@@ -5,7 +5,7 @@ import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import { limitOf, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
 import { LoadedCluster } from "./kit-cluster.js";
@@ -32,7 +32,7 @@ test("Python, with the proto files alone, writes through a host without a replic
   const outsider = infos.find(({ clusterInfo }) => clusterInfo.length === 0)?.apiAddress;
   const member = loaded.addresses().find((address) => address !== outsider);
   assert.ok(outsider !== undefined && member !== undefined);
-  const query = encodeKvQuery({ op: "get", key: kvBytes("greeting") });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText("greeting") });
   const read = (address: string) => loaded.views.client(address).read(shardId, query);
   await limit.until("the host has heard of the shard", () => read(outsider));
 

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { votersIfFullyReplicated } from "../../deploy/cli/demo/demo-verify.js";
 import type { Member } from "../../deploy/cli/local/local-cluster.js";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import { awaitFullReplication, awaitWrites, checkAll, limitOf } from "../kit/end-to-end.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -60,7 +60,7 @@ async function byHand(loaded: LoadedCluster, args: readonly string[]): Promise<F
 /** Reads linearizably through `host`. */
 async function storedValue(loaded: LoadedCluster, host: Member, key: string): Promise<string | undefined> {
   const [shardId = 0] = loaded.shardIds;
-  const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
   const answer = await loaded.views.client(host.apiAddress).read(shardId, query);
   assert.ok(answer !== undefined);
   const { found, bytes } = decodeKvAnswer(answer);

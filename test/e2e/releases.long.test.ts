@@ -15,7 +15,7 @@ import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import { connect, type ObjectClient } from "../../nodehost/objects.js";
 import { isOpError } from "../../shared/errors.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { exportUrl } from "../compat/build.js";
 import { limitOf, MAIN, ROOT, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -79,7 +79,11 @@ async function startHosts(t: TestContext, limit: Deadline, provider: string) {
   await own.startHosts(4);
   const { control } = own;
   const isHealthy = async () => (await control.shards()).every(({ state }) => state === "healthy");
-  await limit.until("the level has risen", async () => (await control.status()).featureLevel === FEATURE_LEVEL, POLL);
+  await limit.until(
+    "the level has risen",
+    async () => (await control.status()).featureLevel === FEATURE_LEVEL_MAX,
+    POLL,
+  );
   await limit.until("a keyspace", () => control.createKeyspace("main", { app: "ledger", shards: 4 }), POLL);
   await control.waitForKeyspace("main", LONG_TIMEOUT);
   await limit.until("all shards are healthy", isHealthy, POLL);

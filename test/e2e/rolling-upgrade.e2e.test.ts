@@ -7,10 +7,10 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { HostInfoFetcher, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
-import { encodeKvCommand, KvStatus, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText, KvStatus } from "../../nodehost/apps/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.js";
 import { oldBuild, PEERS } from "../compat/old-build.js";
 import { releases } from "../compat/pack.js";
@@ -100,7 +100,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   // begins one step early, because it does not stop a transfer that is already requested.
   for (const shardId of shardIds) await deployment.run(today, `shard hold ${shardId} --for 1h --reason test`);
   await replace("m3", today);
-  await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL);
+  await limit.until("the feature level rises", async () => (await level()) === FEATURE_LEVEL_MAX);
 
   await writers.stop();
   for (const release of releases()) {
@@ -120,7 +120,7 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
   const unknown = writers.history.filter(({ output }) => output === undefined).length;
   t.diagnostic(`${writers.history.length} operations, ${unknown} unknown`);
   // Rollback becomes impossible only if the level has risen.
-  if (from.featureLevel < FEATURE_LEVEL) await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
+  if (from.featureLevel < FEATURE_LEVEL_MAX) await deployment.awaitRefusal("m1", old.main, "DL_ERR_VERSION");
   else await deployment.replace("m1", old.main);
 }
 
@@ -149,7 +149,9 @@ async function useHosts(Client: typeof HostClient, addresses: string[], shardIds
     const client = new Client(address);
     try {
       for (const shardId of shardIds) {
-        const [answer] = await client.proposeBatch(shardId, [encodeKvCommand({ op: "delete", key: kvBytes("none") })]);
+        const [answer] = await client.proposeBatch(shardId, [
+          encodeKvCommand({ op: "delete", key: encodeKvText("none") }),
+        ]);
         assert.equal(answer?.value, KvStatus.NotFound);
         assert.equal((await client.membership(shardId)).voters.size, 3);
         const index = await client.requestSnapshot(shardId, {});

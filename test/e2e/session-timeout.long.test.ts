@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CREATE_SHARDS_TIMEOUT_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
-import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../nodehost/apps/index.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { limitOf, MAIN, tempDir } from "../kit/end-to-end.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -32,7 +32,7 @@ test("with --session-timeout an unused session expires, and withSession opens an
     const metrics = await (await fetch(`http://${host.httpAddress}/metrics`)).text();
     return Number(/^drumline_sessions_expired_total\S* (\d+)$/m.exec(metrics)?.[1]) >= 2;
   });
-  const command = encodeKvCommand({ op: "put", key: kvBytes("k"), value: kvBytes("v") });
+  const command = encodeKvCommand({ op: "put", key: encodeKvText("k"), value: encodeKvText("v") });
   await assert.rejects(direct.propose(shardId, command, { ...longTimeout, session }), {
     code: "DL_ERR_SESSION_NOT_FOUND",
   });

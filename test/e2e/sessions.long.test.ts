@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostInfoFetcher } from "../../deploy/cli/demo/demo-verify.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { awaitFullReplication, limitOf } from "../kit/end-to-end.js";
 import { ThreeHosts } from "./kit-three.js";
@@ -37,8 +37,8 @@ test("clients with sessions append exactly once through the death of the leader 
     t.after(() => client.close());
     const session = await client.withSession(SHARD, { timeoutMs: TIMEOUT_MS });
     for (let i = 0; i < APPENDS; i++) {
-      const value = kvBytes(`${i};`);
-      const command = encodeKvCommand({ op: "append", key: kvBytes(`client-${id}`), value });
+      const value = encodeKvText(`${i};`);
+      const command = encodeKvCommand({ op: "append", key: encodeKvText(`client-${id}`), value });
       await session.propose(command, { timeoutMs: TIMEOUT_MS });
       done += 1;
       if (done === (CLIENTS * APPENDS) / 2) killing = killLeader();
@@ -53,7 +53,7 @@ test("clients with sessions append exactly once through the death of the leader 
   t.after(() => reader.close());
   const expected = Array.from({ length: APPENDS }, (_, i) => `${i};`).join("");
   for (let id = 0; id < CLIENTS; id++) {
-    const query = encodeKvQuery({ op: "get", key: kvBytes(`client-${id}`) });
+    const query = encodeKvQuery({ op: "get", key: encodeKvText(`client-${id}`) });
     const answer = await reader.read(SHARD, query, { timeoutMs: TIMEOUT_MS });
     assert.equal(Buffer.from(decodeKvAnswer(answer ?? new Uint8Array(0)).bytes).toString(), expected);
   }

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { showStatus } from "../../deploy/cli/admin/show.js";
 import { Output } from "../../deploy/cli/common/output.js";
 import { startHttpServer } from "../../deploy/server/http-server.js";
-import { createDashboard } from "../../master/dashboard/index.js";
+import { createDashboardHandler } from "../../master/dashboard/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import type { App, ConcurrentStateMachine } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
@@ -61,7 +61,7 @@ test("a hanging leader is named, its clients are served, and it is replaced", {
 
   const ask = async (question: string) => await d.masters.get(1)?.api.look(question);
   const probes = { registry: { scrape: async () => "" }, notReady: () => "", onScrape: () => {} };
-  const pages = createDashboard({ env: createRealEnv(), ask });
+  const pages = createDashboardHandler({ env: createRealEnv(), ask });
   const server = await startHttpServer({ address: "127.0.0.1:0", pages, ...probes });
   t.after(() => server.close());
   const browser = await openBrowser();

@@ -9,7 +9,7 @@ import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Deadline } from "../../deploy/cli/local/wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
 import { MixedDeployment, type Name } from "../compat/deployment.js";
 import { DeskWorker } from "../compat/desk-worker.js";
@@ -86,7 +86,7 @@ for (const peer of PEERS) {
 }
 
 async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<void> {
-  const raisesLevel = from.featureLevel < FEATURE_LEVEL;
+  const raisesLevel = from.featureLevel < FEATURE_LEVEL_MAX;
   const limit = limitOf(t);
   const old = await oldBuild(from.release);
   const deployment = await MixedDeployment.start(t, old.main, limit, { withBank: true, withOffice: true });
@@ -130,8 +130,8 @@ async function upgrade(t: TestContext, from: (typeof PEERS)[number]): Promise<vo
     raisesLevel ? [deployment.raftAddress("h3")] : [],
   );
   await replace("h3", MAIN);
-  await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL);
-  await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL);
+  await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL_MAX);
+  await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL_MAX);
   await shareValues(clients, "after");
   if (raisesLevel) await deployment.awaitRefusal("h1", old.main, "DL_ERR_VERSION");
   else await replace("h1", old.main);

@@ -2,9 +2,15 @@
  * Builds, in memory, a leading master's view of a deployment of any size, with some silent hosts. For tests of the
  * dashboard and of command output.
  */
-import { applyCommand, MasterState, type ReplicaLocation } from "../../master/db/index.js";
-import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../master/detect/index.js";
-import { derivePlanConfig, NO_MEMORY, type Plan, type PlanView, plan } from "../../master/plan/index.js";
+import { applyMasterCommand, MasterState, type ReplicaLocation } from "../../master/db/index.js";
+import { deriveDetectorTiming, FailureDetector, ReportStore, registeredHosts } from "../../master/detect/index.js";
+import {
+  derivePlanConfig,
+  EMPTY_PLAN_MEMORY,
+  type Plan,
+  type PlanView,
+  runPlanningPass,
+} from "../../master/plan/index.js";
 import type { ClusterInfo, NodeHostInfo, ShardLoad } from "../../shared/types/control.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { info, replica } from "./detect/detect-fixtures.js";
@@ -36,10 +42,10 @@ export function hostIdOf(i: number): string {
 /** Time and memory grow with the size; 20,000 shards take about a second. */
 export function bigDeployment(options: BigOptions): { readonly view: PlanView; readonly plan: Plan } {
   const state = new MasterState();
-  const timing = deriveTiming(5_000);
-  applyCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: ZERO_WALL_MS });
+  const timing = deriveDetectorTiming(5_000);
+  applyMasterCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: ZERO_WALL_MS });
   for (let i = 0; i < options.hosts; i++) {
-    applyCommand(state, { kind: "registerHost", host: reportOf(i, options, []), atMs: ZERO_WALL_MS });
+    applyMasterCommand(state, { kind: "registerHost", host: reportOf(i, options, []), atMs: ZERO_WALL_MS });
   }
   const reports = shardsOf(state, options);
   const detector = new FailureDetector(timing, 0);
@@ -56,7 +62,7 @@ export function bigDeployment(options: BigOptions): { readonly view: PlanView; r
     config: derivePlanConfig(timing),
     masterLineage: 0,
     masterTerm: 1,
-    memory: NO_MEMORY,
+    memory: EMPTY_PLAN_MEMORY,
     observeOnly: "",
     balanceUntilMs: 0,
     refusals: new Map(),
@@ -72,13 +78,13 @@ export function bigDeployment(options: BigOptions): { readonly view: PlanView; r
     for (const report of heard) detector.onReport({ ...report, sequence, silentPeers }, nowMs);
     // This reads every shard, so it runs only often enough to end the warm-up and to notice losses.
     if (nowMs % COVERAGE_MS === 0) {
-      const { led, shards } = plan(viewAt(nowMs), nowMs, 1).coverage;
+      const { led, shards } = runPlanningPass(viewAt(nowMs), nowMs, 1).coverage;
       detector.onCoverage(led, shards);
     }
     detector.tick(nowMs);
   }
   const view = viewAt(nowMs);
-  return { view, plan: plan(view, view.detector.effectiveMs, 1) };
+  return { view, plan: runPlanningPass(view, view.detector.effectiveMs, 1) };
 }
 
 /** Creates the shards, each on three hosts in different zones, and returns the hosts' reports about them. */
@@ -93,13 +99,13 @@ function shardsOf(state: MasterState, options: BigOptions): NodeHostInfo[] {
     });
     const spec = { name: `name-${i + 1}`, app: "kv", voters: 3, nonVotings: 0, witnesses: 0, placement: [] };
     const full = { ...spec, region: "", settings: SETTINGS };
-    applyCommand(state, { kind: "createShard", clientKey: "", spec: full, places, atMs });
+    applyMasterCommand(state, { kind: "createShard", clientKey: "", spec: full, places, atMs });
   }
   // One view for all shards, because each write after a view copies the state.
   for (const { shardId, bootstrap, operationId } of [...state.view().shards.values()]) {
     const membership = { ...NOBODY, voters: new Map(bootstrap.map((place) => [place.replicaId, place.hostId])) };
-    applyCommand(state, { kind: "confirmMembership", entries: [{ shardId, membership }], atMs });
-    applyCommand(state, { kind: "finishOperation", operationId, fromStep: 0, state: "done", note: "", atMs });
+    applyMasterCommand(state, { kind: "confirmMembership", entries: [{ shardId, membership }], atMs });
+    applyMasterCommand(state, { kind: "finishOperation", operationId, fromStep: 0, state: "done", note: "", atMs });
     const progress = bootstrap.map(({ replicaId }) => ({ replicaId, match: 5, silentMs: 0 }));
     for (const [nth, { replicaId }] of bootstrap.entries()) {
       const leads = nth === 0 ? { isLeader: true, progress, membership, incomplete: false, load: loadOf(shardId) } : {};

@@ -1,10 +1,10 @@
 /** Rows of the checklist about arguments and configuration; see checklist.integration.test.ts. */
 
-import { encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import { type NodeHost, noOpSession, Session } from "../../nodehost/index.js";
 import { type Hosts, KV, kvPut, SHARD } from "./hosts.js";
 
-export const QUERY = encodeKvQuery({ op: "get", key: kvBytes("a") });
+export const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 export const CLIENT = "00112233445566ff";
 
 export interface Row {

@@ -14,7 +14,7 @@ import { type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/ob
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { ShardRegistry } from "../../shared/client/index.js";
-import { SLOTS } from "../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { RegistryView } from "../../shared/types/control.js";
 import { Hosts, reservedAddress, SHARD } from "./hosts.js";
 import { createSteadyEnv } from "./steady.js";
@@ -159,7 +159,7 @@ function viewOf(hosts: Hosts, fronts: readonly Front[]): RegistryView {
   });
   const replicas = rows.map(({ hostId }, i) => ({ replicaId: i + 1, hostId, role: "voter" as const }));
   const shard = { name: "", app: "", configChangeIndex: 1, leaderReplicaId: 0, leaderTerm: 0, replicas };
-  const slots = { keyspace: "main", firstSlot: 0, lastSlot: SLOTS - 1 };
+  const slots = { keyspace: "main", firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 };
   const shards = [
     { shardId: SHARD, ...shard },
     { shardId: OBJECT_SHARD, ...shard, slots },

@@ -9,10 +9,10 @@ import { Client, credentials } from "@grpc/grpc-js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { askMasters } from "../../deploy/cli/process/find-shard-zero.js";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
-import { deriveTiming } from "../../master/detect/index.js";
+import { deriveDetectorTiming } from "../../master/detect/index.js";
 import { Master } from "../../master/loop/index.js";
 import type { MasterMember } from "../../master/members/index.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../../nodehost/apps/index.js";
 import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { Bus } from "../../shared/bus/index.js";
@@ -25,7 +25,7 @@ import { tempDir } from "./temp.js";
 import { eventually, HANG_MS } from "./wait.js";
 
 const DEPLOYMENT = 77;
-export const TIMING = deriveTiming(2_000);
+export const TIMING = deriveDetectorTiming(2_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 const RTT_MS = 20;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
@@ -264,13 +264,13 @@ export class Deployment {
   }
 
   async put(shardId: number, key: string, value: string): Promise<void> {
-    const command = encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
+    const command = encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) });
     const { value: status } = await this.shards.propose(shardId, command, LONG_TIMEOUT);
     assert.equal(status, 0);
   }
 
   async get(shardId: number, key: string): Promise<string> {
-    const bytes = await this.shards.read(shardId, encodeKvQuery({ op: "get", key: kvBytes(key) }), LONG_TIMEOUT);
+    const bytes = await this.shards.read(shardId, encodeKvQuery({ op: "get", key: encodeKvText(key) }), LONG_TIMEOUT);
     return new TextDecoder().decode(decodeKvAnswer(bytes ?? new Uint8Array([0])).bytes);
   }
 

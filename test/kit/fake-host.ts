@@ -2,15 +2,20 @@
 import type { Server } from "@grpc/grpc-js";
 import { CallStreams } from "../../nodehost/grpc/call-streams.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { CALLS, type Handlers, NODE_HOST_SERVICE, serve } from "../../shared/wire/index.js";
+import {
+  CALLS_STREAM_METHOD,
+  createGrpcHandlers,
+  type GrpcHandlers,
+  NODE_HOST_SERVICE,
+} from "../../shared/wire/index.js";
 
 /** Proposals and reads reach their handlers through the call stream too, as on a real host. */
-export function addFakeHost(server: Server, handlers: Handlers<typeof NODE_HOST_SERVICE>): void {
+export function addFakeHost(server: Server, handlers: GrpcHandlers<typeof NODE_HOST_SERVICE>): void {
   const streams = new CallStreams({ calls: handlers, env: createRealEnv() });
   server.addService(
-    { ...NODE_HOST_SERVICE, calls: CALLS },
+    { ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD },
     {
-      ...serve(NODE_HOST_SERVICE, handlers, () => {}),
+      ...createGrpcHandlers(NODE_HOST_SERVICE, handlers, () => {}),
       calls: (duplex: Parameters<CallStreams["serve"]>[0]) => streams.serve(duplex),
     },
   );

@@ -2,7 +2,7 @@
 import * as path from "node:path";
 import type { TestContext } from "node:test";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../../nodehost/apps/index.js";
 import {
   type ClusterInfo,
   NodeHost,
@@ -87,7 +87,7 @@ export class Hosts {
   /** Reads linearizably through host `i`. */
   async get(i: number, key: string): Promise<string | undefined> {
     return eventually(`get ${key}`, async () => {
-      const answer = await this.host(i).syncRead(SHARD, encodeKvQuery({ op: "get", key: kvBytes(key) }));
+      const answer = await this.host(i).syncRead(SHARD, encodeKvQuery({ op: "get", key: encodeKvText(key) }));
       if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
       const { found, bytes } = decodeKvAnswer(answer);
       return { value: found ? Buffer.from(bytes).toString("utf8") : undefined };
@@ -96,7 +96,7 @@ export class Hosts {
 
   /** Reads the local state of host `i`, which need not lead; undefined if the key does not exist. */
   async staleGet(i: number, key: string): Promise<string | undefined> {
-    const answer = await this.host(i).staleRead(SHARD, encodeKvQuery({ op: "get", key: kvBytes(key) }));
+    const answer = await this.host(i).staleRead(SHARD, encodeKvQuery({ op: "get", key: encodeKvText(key) }));
     if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
     const { found, bytes } = decodeKvAnswer(answer);
     return found ? Buffer.from(bytes).toString("utf8") : undefined;
@@ -126,5 +126,5 @@ export async function reservedAddress(): Promise<string> {
 }
 
 export function kvPut(key: string, value: string): Uint8Array {
-  return encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
+  return encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) });
 }

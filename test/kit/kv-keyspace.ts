@@ -1,15 +1,15 @@
 /** Commands and queries of the app `kv`, for tests of `ShardClient.keyspace`. */
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText } from "../../nodehost/apps/index.js";
 import type { ShardKeyspace } from "../../shared/client/index.js";
 import { HANG_MS } from "./wait.js";
 
 /** Unlike a put, an append shows how often it was applied. */
 export function kvAppend(key: string, text: string): Uint8Array {
-  return encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(text) });
+  return encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(text) });
 }
 
 export function kvGet(key: string): Uint8Array {
-  return encodeKvQuery({ op: "get", key: kvBytes(key) });
+  return encodeKvQuery({ op: "get", key: encodeKvText(key) });
 }
 
 /** The value in the answer to `kvGet`; empty if the key does not exist. */

@@ -13,13 +13,17 @@ import {
   objectCalls,
 } from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
-import { createFollowTransport, createShardFinders, type DataRoute } from "../../shared/client/objects/data-calls.js";
+import {
+  createFindPageReaders,
+  createFollowTransport,
+  type KeyspaceCallRoute,
+} from "../../shared/client/objects/data-calls.js";
 import { createIndexRetrySchedule } from "../../shared/client/objects/find-wait.js";
-import { slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../shared/codec/slots.js";
 import { findAcrossShards } from "../../shared/objects/find.js";
 import { followCollection, parseFollowOptions } from "../../shared/objects/follow.js";
 import { unwrapAnswer } from "../../shared/objects/handle.js";
-import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../shared/types/features.js";
 import { all, type Subject } from "./data-model.js";
 import { Hosts } from "./hosts.js";
 import { eventually, HANG_MS } from "./wait.js";
@@ -34,7 +38,7 @@ const CACHE_BYTES = 8_000;
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
 
 function shardOf(key: string): number {
-  return 1 + (slotOf(key) % SHARDS.length);
+  return 1 + (hashKeyToSlot(key) % SHARDS.length);
 }
 
 export class ObjectHosts implements Subject {
@@ -42,7 +46,7 @@ export class ObjectHosts implements Subject {
   /** The code with which hosts start. */
   definition: ObjectDefinition;
   readonly #client = new ShardClient(async () => this.hosts.hosts.flatMap((host) => host?.apiAddress ?? []));
-  readonly #route: DataRoute = {
+  readonly #route: KeyspaceCallRoute = {
     call: (call) => this.#client.callObject(call, LONG_TIMEOUT),
     watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...LONG_TIMEOUT, signal }),
   };
@@ -72,7 +76,7 @@ export class ObjectHosts implements Subject {
     t.after(() => objects.#client.close());
     for (const i of HOSTS) await objects.#start(i);
     await eventually("all replicas take part, at the present level", () =>
-      objects.machines().every(({ announced, level }) => announced.size === 3 && level === FEATURE_LEVEL),
+      objects.machines().every(({ announced, level }) => announced.size === 3 && level === FEATURE_LEVEL_MAX),
     );
     return objects;
   }
@@ -111,7 +115,7 @@ export class ObjectHosts implements Subject {
   /** With `waits`, it waits while the index is being filled, as a client does. */
   find(index: string, options: unknown, { waits = true } = {}): Promise<unknown[]> {
     const target = { type: this.definition.name, index, rounds: createIndexRetrySchedule(waits ? HANG_MS : 0) };
-    return all(findAcrossShards(createShardFinders(this.#route, SHARDS), target, options));
+    return all(findAcrossShards(createFindPageReaders(this.#route, SHARDS), target, options));
   }
 
   follow(key: string, collection: string) {

@@ -14,12 +14,12 @@ import { pause, silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { unwrapAnswer } from "../../shared/objects/handle.js";
-import { type Operations, operationCall } from "../../shared/objects/operations.js";
+import { encodeShardOperationCall, type ShardOperationSignatures } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
-import type { NextStep } from "../../shared/scheduling/sliced.js";
-import { ONLY_DELETES } from "../../shared/types/capacity.js";
-import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import type { StepScheduler } from "../../shared/scheduling/sliced.js";
+import { IS_DELETE_ONLY_COMMAND } from "../../shared/types/capacity.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { VirtualWorld } from "./virtual-world.js";
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1);
@@ -60,7 +60,7 @@ export class ObjectShards {
   hasRoom = true;
   resume: (() => boolean) | undefined;
   /** Called before each step of background work. */
-  nextStep: NextStep = () => undefined;
+  nextStep: StepScheduler = () => undefined;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -110,24 +110,24 @@ export class ObjectShards {
       .then(unwrapAnswer);
   }
 
-  operate<Name extends keyof Operations>(
+  operate<Name extends keyof ShardOperationSignatures>(
     shardId: number,
     name: Name,
-    argument: Operations[Name][0],
+    argument: ShardOperationSignatures[Name][0],
     fields: Partial<ObjectCall> = {},
-  ): Promise<Operations[Name][1]> {
+  ): Promise<ShardOperationSignatures[Name][1]> {
     return this.world.until(this.ask(shardId, name, argument, fields));
   }
 
   /** Like `operate`, but the time does not advance. */
-  async ask<Name extends keyof Operations>(
+  async ask<Name extends keyof ShardOperationSignatures>(
     shardId: number,
     name: Name,
-    argument: Operations[Name][0],
+    argument: ShardOperationSignatures[Name][0],
     fields: Partial<ObjectCall> = {},
-  ): Promise<Operations[Name][1]> {
-    const { value } = await this.#send({ ...operationCall(shardId, name, argument), ...fields });
-    return decodeValue(value) as Operations[Name][1];
+  ): Promise<ShardOperationSignatures[Name][1]> {
+    const { value } = await this.#send({ ...encodeShardOperationCall(shardId, name, argument), ...fields });
+    return decodeValue(value) as ShardOperationSignatures[Name][1];
   }
 
   snapshot(shardId = 1): Promise<Uint8Array[]> {
@@ -212,7 +212,7 @@ export class ObjectShards {
       propose: (cmd, _, settled, onlyDeletes = false) =>
         this.env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
-          if (this.isDiskFull && !onlyDeletes && !machine[ONLY_DELETES](cmd))
+          if (this.isDiskFull && !onlyDeletes && !machine[IS_DELETE_ONLY_COMMAND](cmd))
             return settled({ code: "rejected", error: new OpError("DL_ERR_DISK_FULL"), index: 0 });
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);
@@ -225,7 +225,7 @@ export class ObjectShards {
   async *#watch(query: () => Uint8Array, machine: ObjectMachine): AsyncGenerator<WatchedValue<unknown>> {
     for (; ; await pause(this.env.timers, WATCH_POLL_MS)) {
       const value = query();
-      if (value !== UNCHANGED) yield { value, index: machine.index };
+      if (value !== WATCH_ANSWER_UNCHANGED) yield { value, index: machine.index };
     }
   }
 }

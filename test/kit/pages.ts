@@ -6,7 +6,7 @@ import type { TestContext } from "node:test";
 import { type ClientOptions, WebSocket } from "ws";
 import { decodeValue, encodeValue } from "../../shared/objects/value.js";
 import { type BrowserClient, type BrowserOptions, connect, type SocketClass } from "../../shared/web/browser/index.js";
-import { PROTOCOL, type Reply, TIMEOUT_MAX_MS } from "../../shared/web/browser/protocol.js";
+import { BROWSER_CALL_TIMEOUT_MAX_MS, type Reply, WEBSOCKET_SUBPROTOCOL } from "../../shared/web/browser/protocol.js";
 import { eventually } from "./wait.js";
 
 export function userOf({ headers }: IncomingMessage): string | undefined {
@@ -38,7 +38,7 @@ export function socketsOf(user: () => string, onSocket?: (socket: WebSocket) => 
 }
 
 export function pageOf(t: TestContext, url: string, user: string, options: BrowserOptions = {}): BrowserClient {
-  const page = connect(url, { WebSocket: socketsOf(() => user), timeoutMs: TIMEOUT_MAX_MS, ...options });
+  const page = connect(url, { WebSocket: socketsOf(() => user), timeoutMs: BROWSER_CALL_TIMEOUT_MAX_MS, ...options });
   t.after(() => page.close());
   return page;
 }
@@ -62,7 +62,10 @@ export class RawPage {
   readonly ended: Promise<string>;
 
   constructor(t: TestContext, url: string, user: string, options: ClientOptions = {}) {
-    this.socket = new WebSocket(url, PROTOCOL, { ...options, headers: { cookie: user, ...options.headers } });
+    this.socket = new WebSocket(url, WEBSOCKET_SUBPROTOCOL, {
+      ...options,
+      headers: { cookie: user, ...options.headers },
+    });
     this.socket.on("message", (data: Buffer) => this.replies.push(decodeValue(data) as Reply));
     this.ended = new Promise((resolve) => {
       this.socket.on("error", ({ message }) => resolve(message));
@@ -85,8 +88,8 @@ export class RawPage {
   /** A call of the room "lobby", unless `more` says otherwise. */
   callOf(id: number, name: string, args: unknown[] = [], more: object = {}): object {
     const [welcome] = this.replies;
-    const latestMs = (welcome?.kind === "welcome" ? welcome.timeMs : 0) + TIMEOUT_MAX_MS;
-    const timing = { page: "p", latestMs, confirmed: 0, timeoutMs: TIMEOUT_MAX_MS };
+    const latestMs = (welcome?.kind === "welcome" ? welcome.timeMs : 0) + BROWSER_CALL_TIMEOUT_MAX_MS;
+    const timing = { page: "p", latestMs, confirmed: 0, timeoutMs: BROWSER_CALL_TIMEOUT_MAX_MS };
     return { kind: "call", id, type: "room", key: "lobby", name, args: encodeValue(args, "args"), ...timing, ...more };
   }
 

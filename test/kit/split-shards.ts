@@ -4,7 +4,7 @@
  */
 import { deriveChildSnapshot } from "../../nodehost/objects/admin/split.js";
 import { defined } from "../../shared/assert.js";
-import { SLOTS, slotOf } from "../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../shared/codec/slots.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { ObjectShards } from "./object-shards.js";
 
@@ -23,7 +23,7 @@ export interface Split {
 }
 
 export class SplitShards extends ObjectShards {
-  #ranges: readonly Range[] = [{ shardId: 1, firstSlot: 0, lastSlot: SLOTS - 1 }];
+  #ranges: readonly Range[] = [{ shardId: 1, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 }];
   #splitId = 0;
 
   constructor(definitions: readonly ObjectDefinition[]) {
@@ -32,7 +32,7 @@ export class SplitShards extends ObjectShards {
     this.mapVersion = 0;
     this.shardOf = (key) => {
       if (key === ELSEWHERE.key) return ELSEWHERE.shardId;
-      const slot = slotOf(key);
+      const slot = hashKeyToSlot(key);
       return this.#ranges.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot)?.shardId ?? 0;
     };
   }

@@ -30,8 +30,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "effect-of-dead-host-stays",
     file: "nodehost/objects/effects/runner.ts",
-    find: "env.now() < heardMs + LEASE_MS",
-    replace: "env.now() < heardMs + 1000 * LEASE_MS",
+    find: "env.now() < heardMs + EFFECT_LEASE_MS",
+    replace: "env.now() < heardMs + 1000 * EFFECT_LEASE_MS",
     invariant: "an effect whose host has died never ends",
   },
   {
@@ -66,8 +66,9 @@ const BUGS: readonly Mutant[] = [
   {
     id: "timer-runs-twice",
     file: "nodehost/objects/state/timer-rows.ts",
-    find: "this.deleteRow(key.slice(NUMBER_CHARS));",
-    replace: "timeMs % 8 === 0 ? this.#read(key.slice(NUMBER_CHARS)) : this.deleteRow(key.slice(NUMBER_CHARS));",
+    find: "this.deleteRow(key.slice(SORTABLE_NUMBER_CHARS));",
+    replace:
+      "timeMs % 8 === 0 ? this.#read(key.slice(SORTABLE_NUMBER_CHARS)) : this.deleteRow(key.slice(SORTABLE_NUMBER_CHARS));",
     invariant: "a timer stays in the table after it has run",
   },
   {
@@ -108,7 +109,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "disk-forgets-attempts",
     file: "nodehost/objects/state/disk-mirror.ts",
-    find: "        this.#table.set(prefix, encodeNumber(numberOf(now)), this.#frame(write, now));\n",
+    find: "        this.#table.set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));\n",
     replace: "",
     invariant: "a replica on disk has an older state of an effect after a restart",
   },
@@ -166,15 +167,15 @@ const BUGS: readonly Mutant[] = [
   {
     id: "cancel-without-failed",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "    tasks.add(resultOfEffect(task, CANCELED_EFFECT), timeMs);\n",
+    find: "    tasks.add(createEffectResultTask(task, CANCELED_EFFECT), timeMs);\n",
     replace: "",
     invariant: "a canceled effect gets neither done nor failed",
   },
   {
     id: "cancel-keeps-effect",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "    tasks.remove(task.id);\n    tasks.add(resultOfEffect(task, CANCELED",
-    replace: "    tasks.add(resultOfEffect(task, CANCELED",
+    find: "    tasks.remove(task.id);\n    tasks.add(createEffectResultTask(task, CANCELED_EFFECT",
+    replace: "    tasks.add(createEffectResultTask(task, CANCELED_EFFECT",
     invariant: "a canceled effect gets both failed and done",
   },
   {

@@ -22,7 +22,7 @@ export const MASTERS: readonly Mutant[] = [
     id: "copies-not-counted",
     file: "master/plan/placement/capacity.ts",
     find: "if (!fits(account, mark, need, account)) lack =",
-    replace: "if (!fits(account, mark, need, UNKNOWN_NEED)) lack =",
+    replace: "if (!fits(account, mark, need, UNKNOWN_RESOURCE_NEED)) lack =",
     invariant: "copies that run at the same time count on the same free space (M15)",
     tests: ["master/plan/placement/capacity.integration.test.ts"],
   },
@@ -165,7 +165,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "newer-level-applied",
     file: "master/db/machine.ts",
-    find: "    if (featureLevel <= FEATURE_LEVEL) return;",
+    find: "    if (featureLevel <= FEATURE_LEVEL_MAX) return;",
     replace: "    if (featureLevel >= 0) return;",
     invariant: "a master applies entries of a later version",
     tests: ["master/db/levels.test.ts"],

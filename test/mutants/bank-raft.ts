@@ -98,14 +98,14 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "learner-campaigns",
     file: "nodehost/raft/roles.ts",
-    find: "if (!s.isVoter || s.config.witness",
-    replace: "if (s.config.witness",
+    find: "    !s.isVoter ||\n    s.config.witness ||\n",
+    replace: "    s.config.witness ||\n",
     invariant: "a non-voting member that is asked to campaign does so (R13)",
   },
   {
     id: "campaign-while-restoring",
     file: "nodehost/raft/roles.ts",
-    find: " || s.restoring !== undefined",
+    find: "    s.restoring !== undefined ||\n",
     replace: "",
     invariant: "a replica campaigns between a log reset and the restore of its snapshot (R13)",
     tests: ["nodehost/raft/snapshot.test.ts"],
@@ -234,8 +234,8 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "removal-ignores-silence",
     file: "nodehost/raft/reconfig.ts",
-    find: "return others.length > 0 && heard.length < quorumOf(others.length);",
-    replace: 'return others.length > 0 && kind !== "remove" && heard.length < quorumOf(others.length);',
+    find: "return others.length > 0 && heard.length < quorumSizeOf(others.length);",
+    replace: 'return others.length > 0 && kind !== "remove" && heard.length < quorumSizeOf(others.length);',
     invariant: "one of three voters is removed while another is silent (R31)",
     tests: ["nodehost/raft/reconfig.test.ts"],
   },
@@ -370,9 +370,9 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "read-at-rest-unconfirmed",
     file: "nodehost/raft/raft.ts",
-    find: "    wakeForRequest(this.#state());\n    localRead(this.#state(), key);\n",
+    find: "    wakeForRequest(this.#state());\n    requestReadIndex(this.#state(), key);\n",
     replace:
-      '    const s = this.#state();\n    const rests = s.quiesced && s.role === "leader";\n    this.#advanceAndWake(nowMs);\n    if (rests) s.out.readStates = [{ key, index: s.log.commit }];\n    else localRead(s, key);\n',
+      '    const s = this.#state();\n    const rests = s.quiesced && s.role === "leader";\n    this.#advanceAndWake(nowMs);\n    if (rests) s.out.readStates = [{ key, index: s.log.commit }];\n    else requestReadIndex(s, key);\n',
     invariant: "a quiescent leader answers reads without a round (R16)",
   },
   {
@@ -399,8 +399,8 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "witness-campaigns",
     file: "nodehost/raft/roles.ts",
-    find: "if (!s.isVoter || s.config.witness || ",
-    replace: "if (!s.voterIds.includes(s.id) || ",
+    find: "    !s.isVoter ||\n    s.config.witness ||\n",
+    replace: "    !s.voterIds.includes(s.id) ||\n",
     invariant: "a witness that is asked to campaign does so, and can lead (R13, R20, P23)",
     quick: true,
   },
@@ -497,7 +497,7 @@ export const RAFT: readonly Mutant[] = [
   {
     id: "watch-from-old-state",
     file: "nodehost/api/state-watches.ts",
-    find: "      await completed(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));\n",
+    find: "      await awaitRequestCompletion(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));\n",
     replace: "",
     invariant: "a watch begins with old state, so a reader that changes the replica goes back in time",
   },

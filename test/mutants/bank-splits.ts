@@ -51,7 +51,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "refused-entry-counts",
     file: "nodehost/objects/run/replica-port.ts",
-    find: "if (result?.value === FROZEN_SHARD_RESULT.value) return frozenError();",
+    find: "if (result?.value === FROZEN_SHARD_RESULT.value) return shardFrozenError();",
     replace: "if (result?.value === FROZEN_SHARD_RESULT.value) return { value: 0 };",
     invariant: "a delivery or a command that the freeze overtakes is taken for applied",
   },
@@ -80,14 +80,14 @@ const BUGS: readonly Mutant[] = [
   {
     id: "both-children-get-tasks",
     file: CHILD,
-    find: "if (!this.#has(slotOf(task.key))) return false;",
+    find: "if (!this.#has(hashKeyToSlot(task.key))) return false;",
     replace: "",
     invariant: "alarms and waiting messages run in both children",
   },
   {
     id: "child-lacks-due-times",
     file: "nodehost/objects/admin/child-rows.ts",
-    find: 'if (prefix === "due") readNumber(r);',
+    find: 'if (prefix === "due") readSortableNumber(r);',
     replace: 'if (prefix === "due") return false;',
     invariant: "a timer from before a split never runs",
   },
@@ -101,8 +101,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "watch-stays-at-parent",
     file: "nodehost/objects/calls/reads.ts",
-    find: 'if (verdictOf("watch", machine) === "waits") return UNCHANGED;',
-    replace: 'if (verdictOf("watch", machine) !== "runs") return UNCHANGED;',
+    find: 'if (activityVerdictOf("watch", machine) === "waits") return WATCH_ANSWER_UNCHANGED;',
+    replace: 'if (activityVerdictOf("watch", machine) !== "runs") return WATCH_ANSWER_UNCHANGED;',
     invariant: "a watch gets no value after a split",
   },
   {

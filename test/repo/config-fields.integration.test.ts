@@ -4,8 +4,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { checkOptions } from "../../nodehost/api/check-options.js";
-import { completeConfig } from "../../nodehost/engine/common/config.js";
+import { checkNodeHostOptions } from "../../nodehost/api/check-options.js";
+import { completeReplicaConfig } from "../../nodehost/engine/common/config.js";
 import { isOpError } from "../../shared/errors.js";
 import { read } from "./scan.js";
 
@@ -145,19 +145,19 @@ const TABLES: readonly Table[] = [
     owner: "ReplicaConfig",
     file: "shared/types/replica-config.ts",
     fields: REPLICA,
-    check: (field, value) => completeConfig(Object.assign({ shardId: 1, replicaId: 1 }, { [field]: value })),
+    check: (field, value) => completeReplicaConfig(Object.assign({ shardId: 1, replicaId: 1 }, { [field]: value })),
   },
   {
     owner: "NodeHostOptions",
     file: "nodehost/api/options.ts",
     fields: HOST,
-    check: (field, value) => checkOptions(Object.assign({ ...OPTIONS }, { [field]: value })),
+    check: (field, value) => checkNodeHostOptions(Object.assign({ ...OPTIONS }, { [field]: value })),
   },
   {
     owner: "HostLimits",
     file: "nodehost/api/options.ts",
     fields: LIMITS,
-    check: (field, value) => checkOptions(Object.assign({ ...OPTIONS }, { limits: { [field]: value } })),
+    check: (field, value) => checkNodeHostOptions(Object.assign({ ...OPTIONS }, { limits: { [field]: value } })),
   },
   {
     owner: "MasterLink",
@@ -170,7 +170,7 @@ const TABLES: readonly Table[] = [
 ];
 
 function checkMaster(field: string, value: unknown): void {
-  checkOptions(Object.assign({ ...OPTIONS }, { master: { nats: "nats://127.0.0.1:1", [field]: value } }));
+  checkNodeHostOptions(Object.assign({ ...OPTIONS }, { master: { nats: "nats://127.0.0.1:1", [field]: value } }));
 }
 
 for (const { owner, file, fields, inherited, check } of TABLES) {
@@ -215,8 +215,8 @@ function refused(
 
 test("a field set to undefined counts as absent", () => {
   const out: object = { labels: undefined, walDir: undefined, onFatal: undefined };
-  checkOptions(Object.assign({ ...OPTIONS }, out));
+  checkNodeHostOptions(Object.assign({ ...OPTIONS }, out));
   const left: object = { preVote: undefined };
-  const full = completeConfig(Object.assign({ shardId: 1, replicaId: 1 }, left));
+  const full = completeReplicaConfig(Object.assign({ shardId: 1, replicaId: 1 }, left));
   assert.equal(full.preVote, true);
 });

@@ -15,7 +15,7 @@ import {
   shrinkToSurvivors,
 } from "../../../nodehost/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { parseHostPort, splitList } from "../../../shared/input/host-port.js";
+import { parseHostPort, splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { isUuid } from "../../../shared/types/ids.js";
@@ -149,7 +149,7 @@ export async function runReconfigure(output: Output, flags: ReconfigureFlags): P
   }
   const report = await reconfigureShard({
     ...place,
-    survivors: splitList(flags.survivors),
+    survivors: splitCommaList(flags.survivors),
     members: parseMembersFlag(flags.members),
     force: flags.force === true,
     dryRun: isDryRun(flags),
@@ -219,7 +219,7 @@ export async function runImport(output: Output, flags: ImportFlags): Promise<num
  */
 export function parseMembersFlag(text: string): Map<number, string> {
   const members = new Map<number, string>();
-  for (const part of splitList(text)) {
+  for (const part of splitCommaList(text)) {
     const [, id = "", target = ""] = /^(\d+)\s*=\s*(\S+)$/.exec(part) ?? [];
     const wrong = (expected: string): OpError =>
       new OpError("DL_ERR_INVALID_ARGUMENT", `members has ${JSON.stringify(part)}, expected ${expected}`);

@@ -9,10 +9,10 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   KvClient,
   type KvCommand,
   KvStatus,
-  kvBytes,
 } from "../../../nodehost/apps/index.js";
 import type { Access } from "../../../shared/access/index.js";
 import { type MasterClient, ShardClient } from "../../../shared/client/index.js";
@@ -144,7 +144,7 @@ interface Get {
 
 async function get(output: Output, client: ShardClient, { shardId, call, near }: Get): Promise<number> {
   const { key, timeoutMs } = call;
-  const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
   const bytes = await (near === undefined
     ? client.read(shardId, query, { timeoutMs })
     : client.host(near).read(shardId, query, { timeoutMs, stale: true }));
@@ -209,11 +209,11 @@ function extraOf({ verb }: KvCall, answer: { readonly value: number; readonly da
  * DL_ERR_INVALID_ARGUMENT.
  */
 export function readValueArgument({ verb, value, flags }: Pick<KvCall, "verb" | "value" | "flags">): Uint8Array {
-  if (verb === "delete") return kvBytes("");
+  if (verb === "delete") return encodeKvText("");
   if ((value === undefined) === (flags.file === undefined)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${verb} needs a value, or --file PATH, and not both`);
   }
-  if (flags.file === undefined) return kvBytes(value ?? "");
+  if (flags.file === undefined) return encodeKvText(value ?? "");
   try {
     return readFileSync(flags.file === "-" ? process.stdin.fd : flags.file);
   } catch (error) {
@@ -224,7 +224,7 @@ export function readValueArgument({ verb, value, flags }: Pick<KvCall, "verb" | 
 function commandOf(call: KvCall): KvCommand {
   const { verb, key, flags } = call;
   const value = readValueArgument(call);
-  const bytes = kvBytes(key);
+  const bytes = encodeKvText(key);
   if (bytes.length > 0xffff)
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `the key is too long: ${bytes.length} bytes, at most 65535`);
   switch (verb) {
@@ -234,7 +234,7 @@ function commandOf(call: KvCall): KvCommand {
       if ((flags.expect === undefined) === (flags.absent !== true)) {
         throw new OpError("DL_ERR_INVALID_ARGUMENT", "cas needs --expect VALUE or --absent");
       }
-      const expected = flags.expect === undefined ? undefined : kvBytes(flags.expect);
+      const expected = flags.expect === undefined ? undefined : encodeKvText(flags.expect);
       return { op: "compareAndSet", key: bytes, expected, value };
     }
     case "append":

@@ -9,7 +9,7 @@ import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { addressesOf } from "../../../shared/config/index.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
@@ -33,7 +33,7 @@ export interface RecoverFlags extends AdminRequestFlags {
  */
 export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
-  if (ways !== 1) throw invalid("specify one of --from <backup>, --survivor, --confirm");
+  if (ways !== 1) throw invalidArgument("specify one of --from <backup>, --survivor, --confirm");
   if (flags.survivor === true) return await shrink(call, flags, settings);
   if (flags.from !== undefined) return await rebuild(call, flags, settings);
   await confirm(call, flags);
@@ -101,7 +101,8 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
   if (!output.json) await printPlan(output, { ...summary, dryRun: true, plan: preview.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
-  if (typed !== String(deploymentId)) throw invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
+  if (typed !== String(deploymentId))
+    throw invalidArgument(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
   const reply = await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
   if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
@@ -115,5 +116,5 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
 function count(name: string, text: string): number {
   const value = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(value)) return value;
-  throw invalid(`${name} is ${JSON.stringify(text)}, expected a number`);
+  throw invalidArgument(`${name} is ${JSON.stringify(text)}, expected a number`);
 }

@@ -12,7 +12,7 @@ import { readFile, writeFile } from "node:fs/promises";
 import type { RecoveryPlan } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
@@ -60,7 +60,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   }
   const planHash = file?.planHash ?? flags.yes ?? preview.planHash;
   if (flags.yes === undefined) await confirm(preview.shards.length);
-  else if (flags.yes !== planHash) throw invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
+  else if (flags.yes !== planHash) throw invalidArgument(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Request exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = preview.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
   const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
@@ -72,7 +72,8 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
 
 function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
   const survivor = flags.survivor === undefined ? 0 : count("survivor", flags.survivor);
-  if (survivor !== 0 && words.length !== 1) throw invalid("--survivor applies to a single shard: specify the shard");
+  if (survivor !== 0 && words.length !== 1)
+    throw invalidArgument("--survivor applies to a single shard: specify the shard");
   return words.map((shard) => ({ shard, survivor }));
 }
 
@@ -83,7 +84,8 @@ function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[]
 async function confirm(shards: number): Promise<void> {
   const words = `recover ${shards}`;
   const typed = await ask(`type "${words}" to continue: `, "--yes <hash>, with the hash that --dry-run prints");
-  if (typed !== words) throw invalid(`you typed ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
+  if (typed !== words)
+    throw invalidArgument(`you typed ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
 }
 
 /**
@@ -143,21 +145,21 @@ interface PlanFile {
 
 async function readPlan(path: string, words: readonly string[]): Promise<PlanFile> {
   if (words.length > 0)
-    throw invalid("shard arguments cannot be combined with --plan, because the plan file lists the shards");
+    throw invalidArgument("shard arguments cannot be combined with --plan, because the plan file lists the shards");
   let parsed: unknown;
   try {
     parsed = JSON.parse(await readFile(path, "utf8"));
   } catch (error) {
-    throw invalid(`${path}: ${errorText(error)}`);
+    throw invalidArgument(`${path}: ${errorText(error)}`);
   }
   const { version, planHash, shards } = fieldsOf(parsed);
   if (version !== FILE_VERSION || typeof planHash !== "string" || !Array.isArray(shards) || shards.length === 0) {
-    throw invalid(`${path} is not a plan written by drumline recover --out`);
+    throw invalidArgument(`${path} is not a plan written by drumline recover --out`);
   }
   const choices = shards.map((shard) => {
     const { shardId, replicaId } = fieldsOf(shard);
     if (isSafeUint(shardId) && isSafeUint(replicaId)) return { shard: String(shardId), survivor: replicaId };
-    throw invalid(`${path}: a shard without shardId and replicaId`);
+    throw invalidArgument(`${path}: a shard without shardId and replicaId`);
   });
   return { planHash, shards: choices };
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { type TestContext, test } from "node:test";
-import { Schedules } from "../../../master/loop/index.js";
+import { ScheduledJobRunner } from "../../../master/loop/index.js";
 import type { DetailedStatus, ListedBackup } from "../../../shared/client/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { BackedUp } from "../../../test/kit/backups.js";
@@ -66,7 +66,11 @@ test("the next leader waits for a running backup, and repeats one whose master h
   await first.store.commit({ kind: "setBackupSchedule", schedule: { doneUntilMs: 1, isBegun: false } });
   for (const [id, { master }] of b.d.masters) {
     const backup = { expression: "0 0 29 2 *", directory: b.d.pathOf(`m${id}-backups`), keep: 7, mastersOnly: false };
-    const schedules = new Schedules(master.options.env, master, { backup, balance: undefined, scrub: undefined });
+    const schedules = new ScheduledJobRunner(master.options.env, master, {
+      backup,
+      balance: undefined,
+      scrub: undefined,
+    });
     t.after(() => schedules.close());
   }
   const id = await eventually("it runs", async () => (await status()).runningId || undefined);

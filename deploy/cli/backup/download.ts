@@ -7,11 +7,11 @@
 import { mkdir, readdir, rm } from "node:fs/promises";
 import * as path from "node:path";
 import {
+  BACKUP_STARTED_FILE_NAME,
   exportName,
   parseManifest,
-  STARTED_FILE_NAME,
+  writeBackupStartedFile,
   writeManifestText,
-  writeStartedFile,
 } from "../../../master/backup/index.js";
 import { writeExport } from "../../../nodehost/backups.js";
 import type { BackupProgress } from "../../../shared/client/index.js";
@@ -40,7 +40,7 @@ export async function download(
   };
   try {
     let part = await next();
-    await writeStartedFile(createRealFiles(), directory, { shards: part.total, mastersOnly });
+    await writeBackupStartedFile(createRealFiles(), directory, { shards: part.total, mastersOnly });
     while (part.manifest === "") part = part.description === "" ? await next() : await receive(directory, part, next);
     // Wait for the end of the streaming call. The master records the backup before it ends the call, and only then
     // accepts another backup.
@@ -48,7 +48,7 @@ export async function download(
     return { ...(await complete(directory, part.manifest)), id: part.id, done: part.done, total: part.total };
   } catch (error) {
     const names = await readdir(directory).catch(() => []);
-    for (const name of names.filter((one) => one === STARTED_FILE_NAME || /^shard-\d+$/.test(one))) {
+    for (const name of names.filter((one) => one === BACKUP_STARTED_FILE_NAME || /^shard-\d+$/.test(one))) {
       await rm(path.join(directory, name), { recursive: true, force: true });
     }
     throw isOpError(error) ? error : unwritable(directory, error);

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { kvDiskApp } from "../../../nodehost/apps/index.js";
 import { OpError } from "../../../nodehost/index.js";
 import { type ObjectClient, type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
-import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { account, BackedUp, messagesOf, objectsOf, runCaptured, untilDelivered } from "../../../test/kit/backups.js";
 import { eventually } from "../../../test/kit/wait.js";
@@ -15,7 +15,9 @@ const LATER_MS = 4e12;
 
 /** Keys of one shard in a keyspace of two. */
 function keysOfShard(at: number): string[] {
-  return Array.from({ length: 40 }, (_, i) => `key ${i}`).filter((key) => Math.floor((2 * slotOf(key)) / SLOTS) === at);
+  return Array.from({ length: 40 }, (_, i) => `key ${i}`).filter(
+    (key) => Math.floor((2 * hashKeyToSlot(key)) / KEYSPACE_SLOT_COUNT) === at,
+  );
 }
 
 async function sumOf(client: ObjectClient): Promise<number> {

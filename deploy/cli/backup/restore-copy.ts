@@ -10,15 +10,15 @@
 
 import { createHash } from "node:crypto";
 import { findRetiringSplit, type MasterView, type ShardSpec } from "../../../master/db/index.js";
-import { indexOfPayload, rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
+import { readSnapshotLogIndex, rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
 import type { KeyspaceRestoreRequest, RestoringShard } from "../../../shared/client/masters/master-backups.js";
-import { firstSlotOf } from "../../../shared/codec/slots.js";
+import { firstSlotOfRange } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
-import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
+import { REQUIRED_FEATURE_LEVELS, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { appNameForStorage, storageOf } from "../../../shared/types/storage.js";
+import { appNameForStorage, storageOfApp } from "../../../shared/types/storage.js";
 import { type AdminRequestFlags, audit, printPlan, reportConfirmation } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
@@ -115,7 +115,7 @@ function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard
 export function restoreSourceOfKeyspace(backup: StoredBackup, masters: MasterView, name: string): RestoreSource {
   const { spec, shardIds, ranges } = keyspaceIn(backup, masters, name);
   const firstSlots = ranges.map(({ firstSlot }) => firstSlot);
-  const areEqual = firstSlots.every((slot, at) => slot === firstSlotOf(at, ranges.length));
+  const areEqual = firstSlots.every((slot, at) => slot === firstSlotOfRange(at, ranges.length));
   return { what: `keyspace ${name}`, spec, shardIds, ...(!areEqual && { firstSlots }), isKeyspace: true };
 }
 
@@ -169,8 +169,9 @@ export async function prepareRestore(
  * is too low to restore unequal ranges.
  */
 export async function checkSlotRangesRestorable({ admin }: Call, { original }: PreparedRestore): Promise<void> {
-  if (original.firstSlots === undefined || (await admin.status()).featureLevel >= FEATURES.beginSplit) return;
-  const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.beginSplit)} or later`;
+  if (original.firstSlots === undefined || (await admin.status()).featureLevel >= REQUIRED_FEATURE_LEVELS.beginSplit)
+    return;
+  const needed = `all masters and hosts run version ${versionOfLevel(REQUIRED_FEATURE_LEVELS.beginSplit)} or later`;
   throw new OpError("DL_ERR_VERSION", `${original.what} has unequal ranges, which a copy keeps only if ${needed}`);
 }
 
@@ -180,7 +181,7 @@ export async function checkSlotRangesRestorable({ admin }: Call, { original }: P
  * --shard selects such a shard, --storage is an error. With --everything, --storage is ignored for such shards.
  */
 function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: RestoreCopyFlags): string {
-  if (holdsObjects) return appNameForStorage(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
+  if (holdsObjects) return appNameForStorage(app, storage ?? (storageOfApp(original) === "disk" ? "disk" : undefined));
   if (storage === undefined || shard === undefined) return app;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
 }
@@ -251,10 +252,10 @@ export async function uploadAndAwaitRestore(
  * the snapshot's metadata changes.
  */
 async function movedOf({ backup, original, request, holdsObjects }: PreparedRestore, from: ShardId) {
-  const storage = storageOf(request.app);
-  if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
+  const storage = storageOfApp(request.app);
+  if (!holdsObjects || storage === storageOfApp(original.spec.app)) return undefined;
   if (storage === "memory") return { kind: "concurrent", disk: undefined } as const;
-  const machineIndex = await backup.checked(from, () => indexOfPayload(backup.snapshot(from).payload()));
+  const machineIndex = await backup.checked(from, () => readSnapshotLogIndex(backup.snapshot(from).payload()));
   return { kind: "onDisk", disk: { machineIndex, shrunk: false } } as const;
 }
 

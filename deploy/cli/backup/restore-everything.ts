@@ -8,7 +8,7 @@ import { checkNotSplitSince } from "../../../master/backup/index.js";
 import { findRetiringSplit, isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
-import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { REPEATED_EFFECT_IDS_WARNING } from "../../../shared/objects/message.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { ageText } from "../../../shared/text/duration.js";
@@ -95,7 +95,7 @@ async function until<T>(
       return await step();
     } catch (error) {
       if (!isOpError(error) || !codes.includes(error.code)) throw error;
-      await waiting.pause(`${what}: ${detailOf(error) || error.message}`);
+      await waiting.pause(`${what}: ${errorDetailOf(error) || error.message}`);
     }
   }
 }
@@ -154,7 +154,7 @@ async function settleHosts({ call: { admin }, flags }: Restoring, status: Detail
     await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
     return undefined;
   } catch (error) {
-    if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${detailOf(error)}`;
+    if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${errorDetailOf(error)}`;
     throw error;
   }
 }

@@ -1,8 +1,8 @@
 /** Sends an export to a host in pieces, so that a restore needs no shared file system. */
 import type { ExportDescription } from "../../../nodehost/backups.js";
 import { ExportClient } from "../../../shared/client/hosts/export-client.js";
-import { PageWindow } from "../../../shared/client/objects/page-window.js";
-import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { InFlightPageWindow } from "../../../shared/client/objects/page-window.js";
+import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Call } from "../common/call.js";
 
@@ -31,7 +31,7 @@ export async function upload(
   const { shardId } = description;
   if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);
   const host = new ExportClient(apiAddress, access);
-  const window = new PageWindow(PIECES_MAX, 3);
+  const window = new InFlightPageWindow(PIECES_MAX, 3);
   let piece = new Uint8Array(LIMITS.backupPieceBytes);
   let offset = 0;
   let filled = 0;
@@ -57,7 +57,7 @@ export async function upload(
     await use?.(host);
   } catch (error) {
     if (!isOpError(error) || error.code === "DL_ERR_BACKUP_DAMAGED") throw error;
-    const what = `shard ${shardId} on ${apiAddress}: ${detailOf(error) || error.message}; the same command continues`;
+    const what = `shard ${shardId} on ${apiAddress}: ${errorDetailOf(error) || error.message}; the same command continues`;
     throw new OpError(error.code, what, { outcome: error.outcome });
   } finally {
     host.close();

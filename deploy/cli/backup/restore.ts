@@ -4,7 +4,7 @@
  */
 import { existsSync } from "node:fs";
 import { OpError } from "../../../shared/errors.js";
-import { FEATURES } from "../../../shared/types/features.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
 import { audit, isDryRun, printPlan, reportConfirmation } from "../admin/changes.js";
 import { waitUntilFullyReplicated } from "../admin/recover.js";
 import type { Call } from "../common/call.js";
@@ -62,7 +62,10 @@ async function requestLostRestore(call: Call, words: readonly string[], flags: R
   const options = { dryRun: isDryRun(flags), ...audit(flags) };
   const { featureLevel, deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
-  if (featureLevel < FEATURES.createCopy || (isNamedByPath && !(await isOnOneMaster(call, flags.from)))) {
+  if (
+    featureLevel < REQUIRED_FEATURE_LEVELS.createCopy ||
+    (isNamedByPath && !(await isOnOneMaster(call, flags.from)))
+  ) {
     return await admin.detailed.restoreShards({
       from: flags.from,
       ...(words.length > 0 && { shards: words }),

@@ -7,28 +7,28 @@
 import { existsSync, statSync } from "node:fs";
 import * as path from "node:path";
 import {
-  type BackupSummary,
   exportName,
   listStoredBackups,
   MANIFEST_FILE_NAME,
+  type ParsedBackupManifest,
   parseManifest,
 } from "../../../master/backup/index.js";
-import { type MasterView, SnapshotDecoder } from "../../../master/db/index.js";
+import { MasterSnapshotDecoder, type MasterView } from "../../../master/db/index.js";
 import {
-  EXPORTED_DESCRIPTION,
-  EXPORTED_SNAPSHOT,
+  EXPORT_DESCRIPTION_FILE,
+  EXPORT_SNAPSHOT_FILE,
   type ExportDescription,
-  isObjectPayload,
-  parseExport,
+  isObjectSnapshot,
+  parseExportDescription,
   readChunks,
   SnapshotReader,
   usedReplicaIds,
 } from "../../../nodehost/backups.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { detailOf, errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
@@ -54,12 +54,12 @@ export function backupDamagedError(what: string): OpError {
 export class StoredBackup {
   readonly directory: string;
   /** Undefined if the backup has no readable backup.json. */
-  readonly manifest: BackupSummary | undefined;
+  readonly manifest: ParsedBackupManifest | undefined;
   readonly #read: ReadFile;
   readonly #crc32 = createRealEnv().crc32;
   readonly #verified = new Map<ShardId, VerifiedExport>();
 
-  private constructor(directory: string, read: ReadFile, manifest: BackupSummary | undefined) {
+  private constructor(directory: string, read: ReadFile, manifest: ParsedBackupManifest | undefined) {
     this.directory = directory;
     this.#read = read;
     this.manifest = manifest;
@@ -67,7 +67,7 @@ export class StoredBackup {
 
   /** Opens a backup. `word` is a directory on this machine or on a master, or an id from `backup list`. */
   static async open(call: Call, word: string): Promise<StoredBackup> {
-    if (word.trim() === "") throw invalid("the name of the backup is empty");
+    if (word.trim() === "") throw invalidArgument("the name of the backup is empty");
     if (existsSync(word)) return await StoredBackup.local(word);
     const notHere = `backup ${word} is not found on this machine`;
     const gaps: string[] = [];
@@ -79,14 +79,17 @@ export class StoredBackup {
       if (path.isAbsolute(word) && listed.length > 0) throw severalIn(word, listed);
     } catch (error) {
       if (!isOpError(error) || error.code === "DL_ERR_BACKUP_DAMAGED") throw error;
-      throw invalid(`${notHere}; ${error.code === "DL_ERR_INVALID_ARGUMENT" ? detailOf(error) : error.message}`);
+      throw invalidArgument(
+        `${notHere}; ${error.code === "DL_ERR_INVALID_ARGUMENT" ? errorDetailOf(error) : error.message}`,
+      );
     }
-    throw invalid([`${notHere}, nor by the masters: see drumline backup list`, ...gaps].join("; "));
+    throw invalidArgument([`${notHere}, nor by the masters: see drumline backup list`, ...gaps].join("; "));
   }
 
   static async local(word: string): Promise<StoredBackup> {
     const directory = path.resolve(word);
-    if (!statSync(directory).isDirectory()) throw invalid(`${directory} is a file, expected the directory of a backup`);
+    if (!statSync(directory).isDirectory())
+      throw invalidArgument(`${directory} is a file, expected the directory of a backup`);
     const below = await listStoredBackups(createRealFiles(), directory).catch(() => []);
     if (below.some((run) => run.directory !== directory)) throw severalIn(directory, below);
     return await StoredBackup.#at(directory, readHere);
@@ -120,8 +123,8 @@ export class StoredBackup {
   }
 
   async description(shardId: ShardId): Promise<ExportDescription> {
-    const file = path.join(this.directory, exportName(shardId), EXPORTED_DESCRIPTION);
-    const found = await this.checked(shardId, async () => parseExport(await textOf(this.#read, file), file));
+    const file = path.join(this.directory, exportName(shardId), EXPORT_DESCRIPTION_FILE);
+    const found = await this.checked(shardId, async () => parseExportDescription(await textOf(this.#read, file), file));
     const { deploymentId, entries } = this.manifest ?? {};
     const index = entries?.find((entry) => entry.shardId === shardId)?.index;
     const expected = { shardId, deploymentId: deploymentId || found.deploymentId, index: index || found.index };
@@ -151,7 +154,7 @@ export class StoredBackup {
     const found = { ...header, sizeBytes };
     for (const field of ["shardId", "index", "term", "sizeBytes"] as const) {
       if (found[field] === description[field]) continue;
-      const what = `${field} is ${found[field]}, but ${description[field]} in ${EXPORTED_DESCRIPTION}`;
+      const what = `${field} is ${found[field]}, but ${description[field]} in ${EXPORT_DESCRIPTION_FILE}`;
       throw backupDamagedError(`${this.#snapshotOf(shardId)}: ${what}`);
     }
     const verified = { description, highest: Math.max(0, ...usedReplicaIds(header.membership)) };
@@ -163,7 +166,7 @@ export class StoredBackup {
     const { kind } = await this.description(shardId);
     return (
       (kind === "concurrent" || kind === "onDisk") &&
-      (await this.checked(shardId, () => isObjectPayload(this.snapshot(shardId).payload())))
+      (await this.checked(shardId, () => isObjectSnapshot(this.snapshot(shardId).payload())))
     );
   }
 
@@ -171,7 +174,7 @@ export class StoredBackup {
   async masters(): Promise<MasterView> {
     await this.verify(MASTER_SHARD);
     return await this.checked(MASTER_SHARD, async () => {
-      const decoder = new SnapshotDecoder();
+      const decoder = new MasterSnapshotDecoder();
       for await (const chunk of this.snapshot(MASTER_SHARD).payload()) decoder.push(chunk);
       return decoder.finish().view();
     });
@@ -185,12 +188,12 @@ export class StoredBackup {
       return await read();
     } catch (error) {
       if (error instanceof MalformedError) throw backupDamagedError(`${this.#snapshotOf(shardId)}: ${error.message}`);
-      throw isOpError(error) && DAMAGE.includes(error.code) ? backupDamagedError(detailOf(error)) : error;
+      throw isOpError(error) && DAMAGE.includes(error.code) ? backupDamagedError(errorDetailOf(error)) : error;
     }
   }
 
   #snapshotOf(shardId: ShardId): string {
-    return path.join(this.directory, exportName(shardId), EXPORTED_SNAPSHOT);
+    return path.join(this.directory, exportName(shardId), EXPORT_SNAPSHOT_FILE);
   }
 }
 
@@ -241,5 +244,5 @@ async function textOf(read: ReadFile, file: string): Promise<string> {
 }
 
 function severalIn(directory: string, runs: readonly { readonly directory: string }[]): OpError {
-  return invalid(`${directory} is a directory of backups: name one, such as ${runs.at(-1)?.directory}`);
+  return invalidArgument(`${directory} is a directory of backups: name one, such as ${runs.at(-1)?.directory}`);
 }

@@ -1,7 +1,7 @@
 /** `drumline backup verify`: reads every byte of a stored backup, and names all that is wrong with it. */
 import { isRestoring } from "../../../master/db/index.js";
 import { readSnapshotInventory } from "../../../nodehost/backups.js";
-import { detailOf, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, isOpError } from "../../../shared/errors.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import type { Call } from "../common/call.js";
@@ -22,7 +22,7 @@ export async function verifyBackup(call: Call, word: string): Promise<void> {
   const problems = new Set(incompleteness === undefined ? [] : [incompleteness]);
   const note = (error: unknown): undefined => {
     if (!isOpError(error) || error.code !== "DL_ERR_BACKUP_DAMAGED") throw error;
-    problems.add(detailOf(error));
+    problems.add(errorDetailOf(error));
   };
   const masters = await backup.masters().catch(note);
   const known = manifest?.mastersOnly === true ? [] : [...(masters?.shards.values() ?? [])];

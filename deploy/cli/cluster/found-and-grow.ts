@@ -15,7 +15,7 @@ import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/input/host-port.js";
+import { hostPortText, parseHostPort, parseMasterList, splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
@@ -108,7 +108,7 @@ export async function foundOrGrowCluster(
 }
 
 function settingsOf(flags: ClusterFlags, configPath: string | undefined): LoadedConfig<"serve"> {
-  const masters = flags.masters === undefined ? undefined : splitList(flags.masters).map(withPort).join(",");
+  const masters = flags.masters === undefined ? undefined : splitCommaList(flags.masters).map(withPort).join(",");
   const file = configPath === undefined || existsSync(configPath) ? readConfigFile(configPath) : undefined;
   const listed =
     masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);

@@ -9,7 +9,7 @@ import { loadNatsCredentials } from "../../../shared/bus/index.js";
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { errorText, isOpError, systemCode } from "../../../shared/errors.js";
+import { errorText, isOpError, systemErrorCode } from "../../../shared/errors.js";
 import { isLoopback, parseHostPort } from "../../../shared/input/host-port.js";
 import { openCertificates } from "../../../shared/tls/index.js";
 import { securityOf } from "../../server/settings.js";
@@ -77,7 +77,7 @@ async function portDoubts({ master, host: values, withNats }: MachineSettings, r
       try {
         await checkPort(address, first + offset, user);
       } catch (error) {
-        if (isOpError(error) && systemCode(error.cause) === "EADDRNOTAVAIL") {
+        if (isOpError(error) && systemErrorCode(error.cause) === "EADDRNOTAVAIL") {
           return [`${name} is ${address}, which this machine does not have: put this machine first in --masters`];
         }
         doubts.push(errorText(error));

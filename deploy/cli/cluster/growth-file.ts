@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { z } from "zod";
 import { writeDurably } from "../../../nodehost/datadir/host-dir.js";
 import { OpError } from "../../../shared/errors.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 
 const FILE = "growth.json";
@@ -41,7 +41,7 @@ export async function readGrowth(data: string): Promise<PendingGrowth | undefine
   const files = createRealFiles();
   const path = join(data, FILE);
   if (!(await files.exists(path))) return undefined;
-  const text = Buffer.from(await readWhole(files, path)).toString("utf8");
+  const text = Buffer.from(await readWholeFile(files, path)).toString("utf8");
   try {
     return SCHEMA.parse(JSON.parse(text));
   } catch {

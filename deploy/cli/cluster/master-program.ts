@@ -7,7 +7,7 @@
  */
 import "../process/quiet-grpc.js";
 import { checkSchedules } from "../../../master/loop/index.js";
-import { confirmMove, type KnownMasters } from "../../../master/members/index.js";
+import { confirmMasterAddressMove, type ReportedMasterMembership } from "../../../master/members/index.js";
 import { Access } from "../../../shared/access/index.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
@@ -49,7 +49,7 @@ const logger = loggerOf(output, values.logLevel);
 async function untilMember(
   present: readonly number[],
   onWaiting: (why: string) => void,
-): Promise<KnownMasters | undefined> {
+): Promise<ReportedMasterMembership | undefined> {
   const { masters = [], spareMasters = [], deploymentId } = values;
   const others = [...masters, ...spareMasters].filter((address) => address !== raftAddress);
   const apiAddresses = others.map((address) => withPortOffset(address, 1));
@@ -89,7 +89,7 @@ async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
   return raftAddresses.filter((_, at) => !vacant[at]);
 }
 
-function whyWaiting(known: KnownMasters | undefined, others: readonly string[]): string {
+function whyWaiting(known: ReportedMasterMembership | undefined, others: readonly string[]): string {
   if (known === undefined) {
     const hint = "a deployment begins with drumline cluster found or drumline cluster grow on its first machine";
     return `no master answers at ${others.join(", ")} (do the certificates match?); ${hint}`;
@@ -112,7 +112,7 @@ async function open(): Promise<void> {
       if (why !== waiting) logger.warn({ why }, "the master's directory is empty, so it waits to be added");
       waiting = why;
     };
-    const known = async (present: readonly number[]): Promise<KnownMasters | undefined> => {
+    const known = async (present: readonly number[]): Promise<ReportedMasterMembership | undefined> => {
       const answer = await untilMember(present, onWaiting);
       waiting = "";
       return answer;
@@ -122,7 +122,7 @@ async function open(): Promise<void> {
     const master = await openMaster({ ...context, joining: { initial, whyStarting }, move: await readGrowth(data) });
     // Read growth.json again, because `untilMember` may have removed it meanwhile.
     const growth = await readGrowth(data);
-    if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
+    if (growth !== undefined) await confirmMasterAddressMove(master.store, master.options.env, growth);
     parent.sendReady();
   } catch (error) {
     // Send the failure to the parent process now, before `lifecycle` closes the IPC channel.

@@ -8,9 +8,9 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import type { Logger } from "../../../shared/env/env.js";
-import { OpError, systemCode } from "../../../shared/errors.js";
+import { OpError, systemErrorCode } from "../../../shared/errors.js";
 import { hostPortText, parseHostPort, withPortOffset } from "../../../shared/input/host-port.js";
-import type { Child, ChildListener, StartChild } from "../../../shared/instances/index.js";
+import type { ChildHandle, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { NATS_OFFSETS } from "./machines.js";
 import { checkPort } from "./ports.js";
@@ -54,7 +54,7 @@ function environment(): NodeJS.ProcessEnv {
 export function checkNatsServer(): void {
   const { error } = spawnSync(PROGRAM, ["--version"], { stdio: "ignore", env: environment() });
   if (error === undefined) return;
-  if (["EAGAIN", "ENOMEM", "EMFILE", "ENFILE"].includes(systemCode(error) ?? "")) {
+  if (["EAGAIN", "ENOMEM", "EMFILE", "ENFILE"].includes(systemErrorCode(error) ?? "")) {
     throw new OpError("DL_ERR_SYSTEM_BUSY", `cannot run ${PROGRAM} (${error.message})`);
   }
   const todo = "install it, for example with apt install nats-server, or name running servers in the setting nats";
@@ -102,7 +102,7 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   };
 }
 
-function start(path: string, { tls, logger }: NatsServerOptions, listener: ChildListener): Child {
+function start(path: string, { tls, logger }: NatsServerOptions, listener: ChildListener): ChildHandle {
   // Detach the server, so that Ctrl-C in the terminal does not stop it before the hosts have stopped.
   const child = spawn("/bin/sh", ["-c", TETHER, PROGRAM, path], {
     detached: true,

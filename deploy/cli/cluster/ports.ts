@@ -1,6 +1,6 @@
 /** Finds out whether a port of this machine can be bound, before another program tries it. */
 import { createServer } from "node:net";
-import { OpError, systemCode } from "../../../shared/errors.js";
+import { OpError, systemErrorCode } from "../../../shared/errors.js";
 import { hostPortText } from "../../../shared/input/host-port.js";
 
 /**
@@ -11,7 +11,7 @@ export function checkPort(host: string, port: number, user: string): Promise<voi
   return new Promise((resolve, reject) => {
     const server = createServer((socket) => socket.destroy());
     server.once("error", (cause) => {
-      const code = systemCode(cause) === "EADDRINUSE" ? "DL_ERR_ADDRESS_IN_USE" : "DL_ERR_INVALID_ADDRESS";
+      const code = systemErrorCode(cause) === "EADDRINUSE" ? "DL_ERR_ADDRESS_IN_USE" : "DL_ERR_INVALID_ADDRESS";
       reject(new OpError(code, `${hostPortText(host, port)} (${user}): ${cause.message}`, { cause }));
     });
     server.listen({ host, port }, () => server.close(() => resolve()));

@@ -1,6 +1,6 @@
 /** Distinguishes a machine that runs no master from a machine whose master is only slow or unreachable. */
 import { connect } from "node:net";
-import { systemCode } from "../../../shared/errors.js";
+import { systemErrorCode } from "../../../shared/errors.js";
 import { parseHostPort } from "../../../shared/input/host-port.js";
 
 const ANSWER_MS = 2_000;
@@ -21,6 +21,6 @@ export function isNobodyListening(address: string): Promise<boolean> {
     socket.on("data", () => end(false));
     socket.on("timeout", () => end(false));
     socket.on("end", () => end(true));
-    socket.on("error", (error) => end(["ECONNREFUSED", "ECONNRESET"].includes(systemCode(error) ?? "")));
+    socket.on("error", (error) => end(["ECONNREFUSED", "ECONNRESET"].includes(systemErrorCode(error) ?? "")));
   });
 }

@@ -6,9 +6,9 @@ import { existsSync, readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { dirname, isAbsolute, join } from "node:path";
 import type * as Yaml from "yaml";
-import { type ConfigFile, type FileEntry, readEntries } from "../../../shared/config/file.js";
+import { type ConfigFile, type ConfigFileEntry, parseConfigEntries } from "../../../shared/config/file.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { decodeText } from "../../../shared/input/input-text.js";
+import { decodeTextFile } from "../../../shared/input/input-text.js";
 
 export const DEFAULT_CONFIG_FILE = "drumline.yaml";
 const DEFAULTS = [DEFAULT_CONFIG_FILE, "drumline.yml"];
@@ -26,7 +26,7 @@ export function readConfigFile(path: string | undefined): ConfigFile | undefined
   } catch (error) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `cannot read ${chosen}: ${errorText(error)}`);
   }
-  return { path: chosen, text: decodeText(bytes, chosen), locate: (path) => locate(dirname(chosen), path) };
+  return { path: chosen, text: decodeTextFile(bytes, chosen), locate: (path) => locate(dirname(chosen), path) };
 }
 
 /**
@@ -43,9 +43,9 @@ function locate(folder: string, path: string): string {
  * Returns all keys of the configuration file with their values, or an empty map if there is no file. Throws
  * DL_ERR_INVALID_CONFIG.
  */
-export function configFileKeys(path: string | undefined): ReadonlyMap<string, FileEntry> {
+export function configFileKeys(path: string | undefined): ReadonlyMap<string, ConfigFileEntry> {
   const file = readConfigFile(path);
   if (file === undefined) return new Map();
   // Load the YAML parser only now: it takes a tenth of the startup time, and is needed only if there is a file.
-  return readEntries(createRequire(import.meta.url)("yaml") as typeof Yaml, file);
+  return parseConfigEntries(createRequire(import.meta.url)("yaml") as typeof Yaml, file);
 }

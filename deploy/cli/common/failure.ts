@@ -3,7 +3,7 @@
  * 0 done · 1 failed · 2 usage · 3 unreachable · 4 no answer in time, outcome unknown · 70 fatal.
  */
 import { type Command, CommanderError } from "commander";
-import { escapeJson } from "../../../shared/codec/json-text.js";
+import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { escapeControlChars } from "./escape.js";
 
@@ -75,7 +75,7 @@ export function fatalText(error: unknown, json = false): string {
 
 /** Formats an error for stderr: a line with its code and a line with advice, or one JSON object. */
 export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
-  if (json) return `${escapeJson(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
+  if (json) return `${escapeJsonForDisplay(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
   return `drumline: ${code}: ${oneLine(message)}\ntry: ${hint}\n`;
 }
 

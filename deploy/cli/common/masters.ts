@@ -4,9 +4,9 @@
  */
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import type { FileEntry } from "../../../shared/config/file.js";
+import type { ConfigFileEntry } from "../../../shared/config/file.js";
 import { OpError } from "../../../shared/errors.js";
-import { isApiAddress, parseMasterList, splitList, withPortOffset } from "../../../shared/input/host-port.js";
+import { isApiAddress, parseMasterList, splitCommaList, withPortOffset } from "../../../shared/input/host-port.js";
 import { hasMasterSocket, masterSocketOf } from "../../server/sockets.js";
 import { configFileKeys } from "./config-file.js";
 
@@ -37,7 +37,7 @@ export function masterAddresses(
  * `masters` lists Raft addresses. A master's Raft port is its admin API port minus one.
  */
 function listedHere(flag: string, configPath: string | undefined): readonly string[] {
-  const addresses = splitList(flag);
+  const addresses = splitCommaList(flag);
   const wrong = addresses.length === 0 ? flag : addresses.find((address) => !isApiAddress(address));
   if (wrong === undefined) return addresses;
   if (existsSync(flag) || /^\.{0,2}\//.test(flag)) return mastersOfDirectory(flag, configPath);
@@ -82,7 +82,7 @@ export function configuredMasters(configPath: string | undefined): readonly stri
 /**
  * Reads and validates only the setting `masters`. The other settings are validated by the master and host processes.
  */
-function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string[] | undefined {
+function listedMasters(entries: ReadonlyMap<string, ConfigFileEntry>): readonly string[] | undefined {
   const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
   if (misspelled !== undefined) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${misspelled} is not a setting, did you mean masters?`);

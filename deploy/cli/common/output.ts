@@ -3,7 +3,7 @@
  * Colours are used only on a terminal.
  */
 import { styleText } from "node:util";
-import { escapeJson } from "../../../shared/codec/json-text.js";
+import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import { escapeControlChars } from "./escape.js";
 
 export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
@@ -32,7 +32,7 @@ export class Output {
 
   /** Writes one JSON line. Use it only with --json. */
   object(value: object): void {
-    process.stdout.write(`${escapeJson(JSON.stringify(value))}\n`);
+    process.stdout.write(`${escapeJsonForDisplay(JSON.stringify(value))}\n`);
   }
 
   line(text: string): void {

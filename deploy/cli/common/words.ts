@@ -4,7 +4,7 @@
  */
 
 import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
-import { invalid, mismatch } from "../../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../../shared/input/arguments.js";
 import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/input/bandwidth.js";
 import { parseDuration } from "../../../shared/text/duration.js";
 import { hostsOnMachine } from "./machines.js";
@@ -12,7 +12,7 @@ import { hostsOnMachine } from "./machines.js";
 /** Parses an id that is written in digits and is at most 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseIdArgument(name: string, word: string): number {
   if (/^\d+$/.test(word) && Number.isSafeInteger(Number(word))) return Number(word);
-  throw invalid(mismatch(name, word, "an id"));
+  throw invalidArgument(describeMismatch(name, word, "an id"));
 }
 
 /**
@@ -21,7 +21,7 @@ export function parseIdArgument(name: string, word: string): number {
  */
 export function count(name: string, word: string): number {
   if (/^\d{1,9}$/.test(word)) return Number(word);
-  throw invalid(mismatch(name, word, "a number"));
+  throw invalidArgument(describeMismatch(name, word, "a number"));
 }
 
 /** Like `count`, for a flag that may be absent. */
@@ -38,14 +38,14 @@ export function given<T extends object>(options: T): { [Name in keyof T]?: Exclu
 export function durationOf(name: string, word: string): number {
   const ms = parseDuration(word);
   if (ms !== undefined && ms > 0) return ms;
-  throw invalid(mismatch(name, word, "a duration such as 30m"));
+  throw invalidArgument(describeMismatch(name, word, "a duration such as 30m"));
 }
 
 /** Parses a bandwidth into bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
 export function bandwidthOf(name: string, word: string): number {
   const bytesPerSecond = parseBandwidth(word);
   if (bytesPerSecond !== undefined) return bytesPerSecond;
-  throw invalid(mismatch(name, word, BANDWIDTH_FORM));
+  throw invalidArgument(describeMismatch(name, word, BANDWIDTH_FORM));
 }
 
 /**
@@ -54,7 +54,7 @@ export function bandwidthOf(name: string, word: string): number {
  */
 export async function hostIdsOf(admin: MasterClient, words: readonly string[], machine?: string): Promise<string[]> {
   if (words.length === 0 && machine === undefined) {
-    throw invalid("host is missing: name hosts, or a machine with --machine");
+    throw invalidArgument("host is missing: name hosts, or a machine with --machine");
   }
   const named = words.length === 0 ? [] : await admin.hostIds(words);
   const placed = machine === undefined ? [] : await hostsOnMachine(admin, machine);

@@ -1,6 +1,6 @@
 /** Writes to all shards concurrently, over real connections. */
 
-import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText, KvStatus } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
@@ -109,7 +109,7 @@ export class Load implements WriterPort {
 
   async append(address: string, shardId: number, { key, value }: Write): Promise<void> {
     const op = this.#isChecked ? "append" : "put";
-    const command = encodeKvCommand({ op, key: kvBytes(key), value: kvBytes(`${value},`) });
+    const command = encodeKvCommand({ op, key: encodeKvText(key), value: encodeKvText(`${value},`) });
     const answer = await this.#client(address).propose(shardId, command, { timeoutMs: WRITE_TIMEOUT_MS });
     if (answer.value !== KvStatus.Ok) throw new OpError("DL_ERR_REJECTED", `kv status ${answer.value}`);
   }

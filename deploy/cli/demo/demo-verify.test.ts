@@ -1,7 +1,7 @@
 /** Tests when a shard counts as complete, with every possible defect in the hosts' reports, and how it is read. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { encodeKvAnswer } from "../../../nodehost/apps/kv/kv-codec.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
@@ -80,8 +80,8 @@ test("the check of writes follows a replica that is moved while it reads", async
         places = ["api1", "api3"];
         throw new OpError("DL_ERR_SHARD_NOT_FOUND", "shard 1");
       }
-      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: kvBytes(keyOf(1)) }));
-      return isFirst ? encodeKvAnswer({ found: true, bytes: kvBytes("1,") }) : undefined;
+      const isFirst = Buffer.from(query).equals(encodeKvQuery({ op: "get", key: encodeKvText(keyOf(1)) }));
+      return isFirst ? encodeKvAnswer({ found: true, bytes: encodeKvText("1,") }) : undefined;
     },
   });
   const limit = new Deadline(5_000, new AbortController().signal);

@@ -3,7 +3,7 @@
  * and state hashes.
  */
 
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
@@ -120,7 +120,7 @@ async function readShard(host: HostClient, shardId: number): Promise<HostRead> {
 }
 
 async function readKey(host: HostClient, shardId: number, key: string): Promise<number[]> {
-  const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+  const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
   const answer = await host.read(shardId, query, { timeoutMs: READ_TIMEOUT_MS });
   if (answer === undefined) return [];
   const { found, bytes } = decodeKvAnswer(answer);

@@ -9,7 +9,7 @@
 import { fileURLToPath } from "node:url";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { durationText } from "../../../shared/text/duration.js";
+import { exactDurationText } from "../../../shared/text/duration.js";
 import { exitCodeOf, withCluster } from "../local/cluster-lifecycle.js";
 import type { LocalCluster } from "../local/local-cluster.js";
 import { ClusterFailure, Deadline } from "../local/wait.js";
@@ -85,10 +85,10 @@ function check({ hosts, voters, downAfterMs }: DemoOptions): void {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
   if (downAfterMs < DOWN_AFTER_MIN_MS || downAfterMs > DOWN_AFTER_DEMO_MAX_MS) {
-    const [min, max] = [durationText(DOWN_AFTER_MIN_MS), durationText(DOWN_AFTER_DEMO_MAX_MS)];
+    const [min, max] = [exactDurationText(DOWN_AFTER_MIN_MS), exactDurationText(DOWN_AFTER_DEMO_MAX_MS)];
     throw new OpError(
       "DL_ERR_INVALID_ARGUMENT",
-      `down-after is ${durationText(downAfterMs)}, expected ${min} to ${max}`,
+      `down-after is ${exactDurationText(downAfterMs)}, expected ${min} to ${max}`,
     );
   }
 }

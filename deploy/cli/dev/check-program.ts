@@ -2,7 +2,7 @@
  * The child process that check-module.ts starts. It loads the module named in its argument, and sends the result to its
  * parent.
  */
-import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, errorText, isOpError } from "../../../shared/errors.js";
 import { loadApps } from "../process/apps.js";
 import type { ModuleCheckResult } from "./check-module.js";
 import { fileFingerprint, type LoadedFile, trackLoadedFiles } from "./loaded-files.js";
@@ -15,7 +15,7 @@ async function check(path: string): Promise<ModuleCheckResult> {
     const [app] = await loadApps([path]);
     return { app: app?.name ?? "", files: [given, ...takeFiles()] };
   } catch (error) {
-    if (isOpError(error)) return { code: error.code, detail: detailOf(error) };
+    if (isOpError(error)) return { code: error.code, detail: errorDetailOf(error) };
     return { code: "DL_ERR_APP_INVALID", detail: `${path} cannot be loaded: ${errorText(error)}` };
   }
 }

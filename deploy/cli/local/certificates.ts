@@ -9,18 +9,18 @@ import { isIP, SocketAddress } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { ADMIN_CERTIFICATE } from "../../../shared/config/tls-directory.js";
-import { errorText, OpError, systemCode } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
-import { splitList } from "../../../shared/input/host-port.js";
-import { callerOf, isRole, ROLES } from "../../../shared/tls/identity.js";
+import { ADMIN_CERTIFICATE_NAME } from "../../../shared/config/tls-directory.js";
+import { errorText, OpError, systemErrorCode } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { splitCommaList } from "../../../shared/input/host-port.js";
+import { CALLER_ROLES, callerOf, isCallerRole } from "../../../shared/tls/identity.js";
 import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 
 /** This file runs from dist, but the script exists only in the source folder, so the path leads out of dist. */
 const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
 const DEFAULT_CLIENTS: readonly CertificateSpec[] = [
-  { kind: "client", name: ADMIN_CERTIFICATE, more: ["admin"], isDefault: true },
+  { kind: "client", name: ADMIN_CERTIFICATE_NAME, more: ["admin"], isDefault: true },
   { kind: "client", name: "client", more: ["data"], isDefault: true },
 ];
 /** certificates.sh adds these names to the certificate of every machine. */
@@ -76,7 +76,7 @@ export async function runCertificates(
   flags: CertificatesFlags,
 ): Promise<void> {
   if (machines.length === 0 && flags.client === undefined) {
-    throw invalid("the machines are missing: drumline certificates DIRECTORY a b c");
+    throw invalidArgument("the machines are missing: drumline certificates DIRECTORY a b c");
   }
   const specs = [...machines.flatMap(machinesOf), ...(flags.client?.map(clientOf) ?? DEFAULT_CLIENTS)];
   checkNames(specs);
@@ -107,11 +107,13 @@ export async function runCertificates(
 /** Parses a machine argument: "a", "a,b,c", or one machine with further names: "a=a.example,10.0.0.1". */
 function machinesOf(word: string): CertificateSpec[] {
   const at = word.indexOf("=");
-  const names = at < 0 ? splitList(word) : [word.slice(0, at)];
-  const more = at < 0 ? [] : splitList(word.slice(at + 1));
+  const names = at < 0 ? splitCommaList(word) : [word.slice(0, at)];
+  const more = at < 0 ? [] : splitCommaList(word.slice(at + 1));
   for (const name of names.length === 0 ? [word] : [...names, ...more]) {
     if (isMachineName(name)) continue;
-    throw invalid(`machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`);
+    throw invalidArgument(
+      `machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`,
+    );
   }
   return names.map((name) => ({ kind: "host", name, more, isDefault: at < 0 }));
 }
@@ -123,9 +125,9 @@ function isMachineName(name: string): boolean {
 
 function clientOf(word: string): CertificateSpec {
   const [name = "", role = "data", ...rest] = word.split("=");
-  if (!NAME.test(name) || !isRole(role) || rest.length > 0) {
-    throw invalid(
-      `client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${ROLES.join(", ")}`,
+  if (!NAME.test(name) || !isCallerRole(role) || rest.length > 0) {
+    throw invalidArgument(
+      `client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${CALLER_ROLES.join(", ")}`,
     );
   }
   return { kind: "client", name, more: [role], isDefault: word === name };
@@ -169,19 +171,19 @@ function checkNames(specs: readonly CertificateSpec[]): void {
   const seen = new Set<string>();
   for (const { name } of specs) {
     if (name.length > NAME_CHARS_MAX) {
-      throw invalid(
+      throw invalidArgument(
         `${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`,
       );
     }
     if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name))
-      throw invalid(`two certificates or files would have the name ${name}`);
+      throw invalidArgument(`two certificates or files would have the name ${name}`);
     seen.add(name.toLowerCase());
   }
 }
 
 async function prepare(directory: string): Promise<void> {
   await promisify(execFile)("openssl", ["version"]).catch((error: unknown) => {
-    const why = systemCode(error) === "ENOENT" ? "it is not on the PATH" : errorText(error);
+    const why = systemErrorCode(error) === "ENOENT" ? "it is not on the PATH" : errorText(error);
     throw new NotMade(`certificates are made by openssl, but ${why}: install it`);
   });
   // Without the key, the script would make a new CA, whose certificates no running process trusts.
@@ -192,6 +194,6 @@ async function prepare(directory: string): Promise<void> {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
   } catch (error) {
-    throw invalid(`cannot make the directory ${JSON.stringify(directory)}: ${errorText(error)}`);
+    throw invalidArgument(`cannot make the directory ${JSON.stringify(directory)}: ${errorText(error)}`);
   }
 }

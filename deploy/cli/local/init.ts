@@ -8,8 +8,8 @@ import { type ConfigFile, initFileText, loadConfig, newDeploymentId } from "../.
 import { formatMaskedValue } from "../../../shared/config/secrets.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
-import { splitList } from "../../../shared/input/host-port.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { DEFAULT_CONFIG_FILE } from "../common/config-file.js";
 import type { Output } from "../common/output.js";
@@ -31,7 +31,7 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
   const path = configPath ?? DEFAULT_CONFIG_FILE;
   const masters = masterAddresses(flags.masters);
   const deploymentId = newDeploymentId(createRealEnv().random);
-  const init = { deploymentId, masters, nats: splitList(flags.nats) };
+  const init = { deploymentId, masters, nats: splitCommaList(flags.nats) };
   const text = initFileText({ ...init, ...(flags.downAfter === undefined ? {} : { downAfter: flags.downAfter }) });
   checkAsRead({ path, text });
   try {
@@ -41,7 +41,7 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     if (error instanceof Error && "code" in error && error.code === "EEXIST") {
       throw new OpError("DL_ERR_FILE_EXISTS", path);
     }
-    throw invalid(`cannot write ${path}: ${errorText(error)}`);
+    throw invalidArgument(`cannot write ${path}: ${errorText(error)}`);
   }
   const shown = { ...init, nats: init.nats.map((url) => JSON.parse(formatMaskedValue("nats", url)) as string) };
   const { downAfter } = flags;
@@ -56,15 +56,18 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
 function masterAddresses(text: string): string[] {
   const words = text.split(",").map((word) => word.trim());
   const masters = words.map((word) => (/^\d+$/.test(word) ? `127.0.0.1:${word}` : word));
-  if (masters.length > MASTERS_MAX) throw invalid(`${masters.length} masters, expected 1 to ${MASTERS_MAX}, usually 3`);
+  if (masters.length > MASTERS_MAX)
+    throw invalidArgument(`${masters.length} masters, expected 1 to ${MASTERS_MAX}, usually 3`);
   for (const address of masters) checkAddress("masters", address);
   for (const [i, a] of masters.entries()) {
     if (portOf(a) < 1 || portOf(a) > 65_533)
-      throw invalid(`the port of master ${a} is out of range, expected 1 to 65533`);
+      throw invalidArgument(`the port of master ${a} is out of range, expected 1 to 65533`);
     for (const b of masters.slice(i + 1)) {
       const apart = Math.abs(portOf(a) - portOf(b));
       if (hostOf(a) !== hostOf(b) || apart >= PORTS_PER_PROCESS) continue;
-      throw invalid(`masters ${a} and ${b} are too close: each takes ${PORTS_PER_PROCESS} ports (Raft, API, HTTP)`);
+      throw invalidArgument(
+        `masters ${a} and ${b} are too close: each takes ${PORTS_PER_PROCESS} ports (Raft, API, HTTP)`,
+      );
     }
   }
   return masters;

@@ -5,7 +5,7 @@ import type { MasterView } from "../../../master/db/index.js";
 import { type Finding, Rehearsal, type RehearsalReport } from "../../../nodehost/backups.js";
 import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { appNameForStorage } from "../../../shared/types/storage.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
@@ -62,7 +62,8 @@ async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<
       if (!rehearsal.report.isComplete) break;
       place = `keyspace ${keyspace}, shard ${at + 1} of ${shardIds.length}`;
       await backup.verify(shardId);
-      if (!(await backup.holdsObjects(shardId))) throw invalid(`keyspace ${keyspace} of the backup holds no objects`);
+      if (!(await backup.holdsObjects(shardId)))
+        throw invalidArgument(`keyspace ${keyspace} of the backup holds no objects`);
       await backup.checked(shardId, () => rehearsal.shard(() => backup.snapshot(shardId).payload()));
     }
     const { report } = rehearsal;
@@ -99,7 +100,7 @@ function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
   if (chosen.length > 0) return chosen.map(({ name }) => name).sort();
   const names = [...keyspaces.values()].map(({ name }) => name).sort();
   if (names.length === 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", "the backup has no keyspace");
-  throw invalid(`the backup has no keyspace of app ${app}: give --keyspace with one of ${names.join(", ")}`);
+  throw invalidArgument(`the backup has no keyspace of app ${app}: give --keyspace with one of ${names.join(", ")}`);
 }
 
 const CAUSES: Readonly<Record<Finding["cause"], string>> = {

@@ -3,7 +3,7 @@
 import { readSnapshotInventory, readStoredObjects, type SnapshotInventory } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
@@ -29,12 +29,15 @@ export async function readBackupObjects(call: Call, selection: Selection): Promi
   const works = new Map<ShardId, SnapshotInventory>();
   for (const shardId of keyspaceIn(backup, await backup.masters(), keyspace).shardIds) {
     await backup.verify(shardId);
-    if (!(await backup.holdsObjects(shardId))) throw invalid(`keyspace ${keyspace} of the backup holds no objects`);
+    if (!(await backup.holdsObjects(shardId)))
+      throw invalidArgument(`keyspace ${keyspace} of the backup holds no objects`);
     works.set(shardId, await backup.checked(shardId, () => readSnapshotInventory(backup.snapshot(shardId).payload())));
   }
   const types = [...new Set([...works.values()].flatMap((work) => [...work.types]))].sort();
   if (type !== undefined && !types.includes(type)) {
-    throw invalid(`--type is "${type}", but the backup has ${types.length === 0 ? "no objects" : types.join(" and ")}`);
+    throw invalidArgument(
+      `--type is "${type}", but the backup has ${types.length === 0 ? "no objects" : types.join(" and ")}`,
+    );
   }
   const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
   if (messages > 0 && !force) {

@@ -12,9 +12,9 @@ import {
   type ObjectRecord,
   valueToJson,
 } from "../../../nodehost/objects.js";
-import { slotOf } from "../../../shared/codec/slots.js";
-import { detailOf, isOpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
+import { errorDetailOf, isOpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ProgressPrinter } from "../common/progress.js";
 import { readObjectLines } from "./lines.js";
@@ -33,7 +33,7 @@ export class ImportFile {
 
   /** Without `types` all lines are imported. */
   constructor(file: string, types: readonly string[] | undefined, progress?: ProgressPrinter) {
-    if (types?.length === 0) throw invalid("--type is empty, expected the names of types, separated by commas");
+    if (types?.length === 0) throw invalidArgument("--type is empty, expected the names of types, separated by commas");
     this.#file = file;
     this.#types = types;
     this.#progress = progress;
@@ -58,7 +58,9 @@ export class ImportFile {
       if (dryRun) return counts;
     } catch (error) {
       if (!isOpError(error) || error.reason !== "unknownRecordType") throw error;
-      throw invalid(`${detailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`);
+      throw invalidArgument(
+        `${errorDetailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`,
+      );
     }
     return await client.import(this.#secondPass(), options);
   }
@@ -78,14 +80,16 @@ export class ImportFile {
       const other = isObject ? seen.add(record, number) : undefined;
       if (other !== undefined) {
         const what = `${record.type} ${JSON.stringify(record.key)}`;
-        throw invalid(`${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`);
+        throw invalidArgument(
+          `${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`,
+        );
       }
       yield record;
       if (isObject) this.checked += 1;
     }
     const missing = this.#types?.find((type) => !types.has(type));
     if (missing === undefined) return;
-    throw invalid(
+    throw invalidArgument(
       `--type has ${JSON.stringify(missing)}, but ${this.#file} has only: ${[...types].join(", ") || "nothing"}`,
     );
   }
@@ -120,7 +124,7 @@ class SeenObjects {
 
   /** Returns the number of an earlier line with the same type and key, but other content. */
   add(record: ObjectRecord, number: number): number | undefined {
-    const slot = slotOf(record.key);
+    const slot = hashKeyToSlot(record.key);
     const places = this.#places.get(slot) ?? new Map<string, number>();
     this.#places.set(slot, places);
     const name = `${record.type} ${record.key}`;

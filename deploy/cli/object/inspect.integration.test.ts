@@ -15,7 +15,7 @@ import {
 } from "../../../nodehost/objects.js";
 import { Access } from "../../../shared/access/index.js";
 import { HostClient, MasterClient } from "../../../shared/client/index.js";
-import { operationCall } from "../../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { codeIs, Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
@@ -167,7 +167,10 @@ test("states, arguments and exceptions need role admin", async (t) => {
   const denied = codeIs("DL_ERR_PERMISSION_DENIED");
   await assert.rejects(operator.errors(), denied);
   await assert.rejects(operator.inspect("order", "b"), denied);
-  await assert.rejects(direct.callObject(operationCall(1, "failedCalls", { shardIds: [1, 2] }), TIMEOUT), denied);
+  await assert.rejects(
+    direct.callObject(encodeShardOperationCall(1, "failedCalls", { shardIds: [1, 2] }), TIMEOUT),
+    denied,
+  );
 });
 
 test("a name that only some hosts know is not reported as the caller's mistake", async (t) => {

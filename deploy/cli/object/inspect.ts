@@ -1,7 +1,7 @@
 /** `object get` and `object call`. */
 
 import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -81,13 +81,13 @@ export async function callObject(call: Call, named: NamedObject, method: string,
   const { output } = call;
   const args = valueFromJson(json, "the list of arguments");
   if (!Array.isArray(args)) {
-    throw invalid(`the arguments must be a list: write them as '[${json.slice(0, 100)}]'`);
+    throw invalidArgument(`the arguments must be a list: write them as '[${json.slice(0, 100)}]'`);
   }
   try {
     const answer = await withKeyspace(call, keyspace, async (client) => {
       const run: unknown = method === "watch" ? undefined : Reflect.get(client.object(type, key), method);
       if (typeof run === "function") return await run(...args);
-      throw invalid(`${JSON.stringify(method)} cannot name a command or query`);
+      throw invalidArgument(`${JSON.stringify(method)} cannot name a command or query`);
     });
     if (output.json) output.line(valueToJson({ ...named, method, ...(answer !== undefined && { answer }) }));
     else if (answer !== undefined) output.line(valueToJson(answer));

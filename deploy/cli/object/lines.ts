@@ -4,10 +4,10 @@ import { isUtf8 } from "node:buffer";
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
-import { RECORD_FIELDS } from "../../../shared/client/objects/record-kinds.js";
+import { IMPORT_RECORD_FIELDS } from "../../../shared/client/objects/record-kinds.js";
 import { errorText } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
-import { decoderFor, encodingProblem } from "../../../shared/input/input-text.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { detectUnreadableFormat, textDecoderFor } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
 
 /**
@@ -15,7 +15,7 @@ import { LIMITS } from "../../../shared/limits.js";
  * which together are under 2 MiB. Each of those bytes takes up to 22 characters of JSON.
  */
 const LINE_CHARS_MAX = 2 * 22 * LIMITS.objectStateBytesMax;
-const FIELDS: ReadonlySet<string> = new Set(Object.values(RECORD_FIELDS).flat());
+const FIELDS: ReadonlySet<string> = new Set(Object.values(IMPORT_RECORD_FIELDS).flat());
 const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
 const ONE_PER_LINE = `expected one object on each line, as jq -c 'if type == "array" then .[] else . end' writes them`;
 
@@ -35,7 +35,7 @@ export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine>
   for await (const text of textOf(file, () => number)) {
     const [rest = "", ...next] = text.split("\n");
     line += rest;
-    if (line.length > LINE_CHARS_MAX) throw invalid(`${file}, line ${number} is too long, ${ONE_PER_LINE}`);
+    if (line.length > LINE_CHARS_MAX) throw invalidArgument(`${file}, line ${number} is too long, ${ONE_PER_LINE}`);
     for (const start of next) {
       if (line.trim() !== "") yield { record: recordOf(line, `${file}, line ${number}`), number };
       number += 1;
@@ -49,14 +49,14 @@ export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine>
  * reached.
  */
 async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<string> {
-  let decoder: ReturnType<typeof decoderFor> | undefined;
+  let decoder: ReturnType<typeof textDecoderFor> | undefined;
   let last = "";
   try {
     if (!(await stat(file)).isFile()) throw new Error("expected a regular file");
     for await (const chunk of createReadStream(file)) {
-      const problem = decoder === undefined ? encodingProblem(chunk) : undefined;
+      const problem = decoder === undefined ? detectUnreadableFormat(chunk) : undefined;
       if (problem !== undefined) throw new Error(`it is ${problem}, expected plain UTF-8`);
-      decoder ??= decoderFor(chunk);
+      decoder ??= textDecoderFor(chunk);
       for (const piece of piecesOf(chunk, decoder.encoding)) {
         const text = decoder.decode(piece, { stream: true });
         yield (last === "\r" ? text.replace(/^\n/, "") : text).replace(/\r\n?/g, "\n");
@@ -65,8 +65,9 @@ async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<s
     }
     yield `${decoder?.decode() ?? ""}\n`;
   } catch (error) {
-    if (error instanceof TypeError) throw invalid(`${file}, line ${lineNumber()} is not UTF-8: save the file as UTF-8`);
-    throw invalid(`${file} cannot be read: ${errorText(error)}`);
+    if (error instanceof TypeError)
+      throw invalidArgument(`${file}, line ${lineNumber()} is not UTF-8: save the file as UTF-8`);
+    throw invalidArgument(`${file} cannot be read: ${errorText(error)}`);
   }
 }
 
@@ -90,7 +91,7 @@ function* piecesOf(chunk: Buffer, encoding: string): Generator<Buffer> {
 
 function recordOf(line: string, place: string): ObjectRecord {
   if (/^\s*(\[|\{\s*$)/.test(line)) {
-    throw invalid(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
+    throw invalidArgument(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
   }
   // Replace leading whitespace by spaces, which keeps the column numbers in error messages right. The whitespace may be
   // a byte-order mark, which JSON does not allow. Concatenation puts such marks in the middle of a file.
@@ -100,18 +101,19 @@ function recordOf(line: string, place: string): ObjectRecord {
   const { collections, separateRows, separateTimers, wakeVersion, wakeSeed } = fields;
   const state = fields.state ?? undefined;
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
-    throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
+    throw invalidArgument(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
   const other = Object.keys(fields).find((name) => !FIELDS.has(name));
   if (other !== undefined)
-    throw invalid(
+    throw invalidArgument(
       `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers, revision, ifRevision`,
     );
   for (const name of ["type", "key"]) {
-    if (typeof fields[name] !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
+    if (typeof fields[name] !== "string")
+      throw invalidArgument(`${place}: ${name} must be a string: put it in double quotes`);
   }
   for (const name of ["version", "wakeAt", "expireAt"]) {
-    if (!Number.isSafeInteger(fields[name] ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
+    if (!Number.isSafeInteger(fields[name] ?? 0)) throw invalidArgument(`${place}: ${name} must be a whole number`);
   }
   const data = {
     // Keep `ifRevision` even if it has no value, so that the import can reject it.

@@ -5,7 +5,7 @@
 
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { confirmationExitCode, isDryRun } from "../admin/changes.js";
 import type { Call } from "../common/call.js";
@@ -81,7 +81,7 @@ export async function removeObjects(
 ): Promise<number> {
   const { type, key } = named;
   if ((key === undefined) !== (flags.all === true)) {
-    throw invalid("give either the key of an object, or --all for the whole type");
+    throw invalidArgument("give either the key of an object, or --all for the whole type");
   }
   const dryRun = isDryRun(flags);
   const target = key === undefined ? { type, all: true as const } : { type, key };

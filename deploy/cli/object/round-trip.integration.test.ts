@@ -6,9 +6,9 @@ import { test } from "node:test";
 import { collection, defineObject, type ObjectRecord, valueToJson } from "../../../nodehost/objects.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { TIME_MAX_MS } from "../../../shared/objects/define.js";
+import { DATE_MAX_MS } from "../../../shared/objects/define.js";
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
-import { DEPTH_MAX, EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, VALUE_DEPTH_MAX } from "../../../shared/objects/value.js";
 import { all } from "../../../test/kit/data-model.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -45,7 +45,7 @@ const leaves = fc.oneof(
     "\ud83c",
     "\u2028\r\n",
   ),
-  fc.constantFrom(new Date(TIME_MAX_MS), new Date(-TIME_MAX_MS), Uint8Array.of(255)),
+  fc.constantFrom(new Date(DATE_MAX_MS), new Date(-DATE_MAX_MS), Uint8Array.of(255)),
   fc.double({ noNaN: true, noDefaultInfinity: true }),
   fc.bigInt(),
 );
@@ -60,9 +60,9 @@ async function checkRoundTrip(content: Content): Promise<void> {
       fill({ state, collections, schedule, wakeAt, expireAt }) {
         state.value = content.state;
         for (const [key, value] of content.rows ?? []) collections.rows.set(key, value);
-        for (const [name, value] of content.timers ?? []) schedule(name, TIME_MAX_MS, "take", value);
-        wakeAt(TIME_MAX_MS);
-        expireAt(TIME_MAX_MS);
+        for (const [name, value] of content.timers ?? []) schedule(name, DATE_MAX_MS, "take", value);
+        wakeAt(DATE_MAX_MS);
+        expireAt(DATE_MAX_MS);
       },
       take(_, _value: unknown) {},
     },
@@ -77,7 +77,7 @@ async function checkRoundTrip(content: Content): Promise<void> {
 
 /** The values as bytes, because comparing deeply nested sets and maps takes exponential time. */
 function comparable({ state, rows = [], collections, timers = [], ...fields }: ObjectRecord): unknown {
-  const bytes = (value: unknown): Uint8Array => encodeWith(value, "a value", EXACT);
+  const bytes = (value: unknown): Uint8Array => encodeWith(value, "a value", EXACT_ENCODING);
   const { last, rows: own = [] } = collections?.["rows"] ?? {};
   const allRows = [...rows, ...own].map(({ key, value }) => [key, bytes(value)]);
   return [fields, bytes(state), last, allRows, timers.map((timer) => ({ ...timer, args: bytes(timer.args) }))];
@@ -85,7 +85,7 @@ function comparable({ state, rows = [], collections, timers = [], ...fields }: O
 
 /** The largest value of `make` that has at most this many bytes within `wrap`. Each unit must take one byte. */
 function largest(bytes: number, make: (units: number) => unknown, wrap = (value: unknown): unknown => value): unknown {
-  return make(2 * bytes - encodeWith(wrap(make(bytes)), "a value", EXACT).length);
+  return make(2 * bytes - encodeWith(wrap(make(bytes)), "a value", EXACT_ENCODING).length);
 }
 
 test("states, rows and timer arguments of the greatest depth", async () => {
@@ -95,9 +95,9 @@ test("states, rows and timer arguments of the greatest depth", async () => {
       depth === 0 ? leaf : pattern[depth % pattern.length]?.(nested(depth - 1));
     // The state and the list of arguments are the first level.
     await checkRoundTrip({
-      state: nested(DEPTH_MAX - 1),
-      rows: [[1, nested(DEPTH_MAX)]],
-      timers: [["a", nested(DEPTH_MAX - 1)]],
+      state: nested(VALUE_DEPTH_MAX - 1),
+      rows: [[1, nested(VALUE_DEPTH_MAX)]],
+      timers: [["a", nested(VALUE_DEPTH_MAX - 1)]],
     });
   });
   await fc.assert(property, { numRuns: volume(60, 1_000) });

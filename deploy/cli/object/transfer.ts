@@ -7,8 +7,8 @@ import { basename, dirname, resolve } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
-import { splitList } from "../../../shared/input/host-port.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { splitCommaList } from "../../../shared/input/host-port.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { Call } from "../common/call.js";
 import { escapeControlChars } from "../common/escape.js";
@@ -44,7 +44,7 @@ export async function exportObjects(
 ): Promise<void> {
   const { type, from, force = false } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
-    throw invalid(`file is ${JSON.stringify(file)}, expected the name of a new file`);
+    throw invalidArgument(`file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
   const progress = createProgressPrinter(call.output);
   let exported = 0;
@@ -70,7 +70,7 @@ export async function exportObjects(
     await withKeyspace(call, keyspace, async (client) => {
       const shards = await client.status();
       if (type !== undefined && !typesOf(shards).includes(type)) {
-        throw invalid(`--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
+        throw invalidArgument(`--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
       }
       const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
       if (messages > 0 && !force) {
@@ -131,7 +131,9 @@ async function exportArchive(
     await writeLines(file, fold.lines(changedAfter !== undefined, { onExported, onAbsent }));
     return mark;
   } catch (error) {
-    throw error instanceof Error && "path" in error ? invalid(`${from} cannot be read: ${errorText(error)}`) : error;
+    throw error instanceof Error && "path" in error
+      ? invalidArgument(`${from} cannot be read: ${errorText(error)}`)
+      : error;
   } finally {
     sorter.close();
   }
@@ -166,7 +168,7 @@ async function writeLines(file: string | undefined, lines: AsyncIterable<string>
     await rename(partial, file);
   } catch (error) {
     await rm(partial, { force: true });
-    throw isOpError(error) ? error : invalid(`${file} cannot be written: ${errorText(error)}`);
+    throw isOpError(error) ? error : invalidArgument(`${file} cannot be written: ${errorText(error)}`);
   }
 }
 
@@ -179,7 +181,7 @@ export async function importObjects(call: Call, keyspace: string, file: string, 
   const { replace = false, dryRun = false } = flags;
   const source = new ImportFile(
     file,
-    flags.type === undefined ? undefined : splitList(flags.type),
+    flags.type === undefined ? undefined : splitCommaList(flags.type),
     createProgressPrinter(call.output),
   );
   const { output } = call;

@@ -3,7 +3,7 @@
  * is (identify.ts).
  */
 import type { drumline } from "#gen/drumline.js";
-import type { KnownMasters } from "../../../master/members/index.js";
+import type { ReportedMasterMembership } from "../../../master/members/index.js";
 import { Access, GrpcClient } from "../../../shared/access/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";
@@ -27,12 +27,12 @@ export async function askMasters(
   deploymentId: number,
   access = new Access({}),
   waiting: Waiting = {},
-): Promise<KnownMasters | undefined> {
+): Promise<ReportedMasterMembership | undefined> {
   const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access, waiting)));
   return answers.reduce((best, answer) => (isBetter(answer, best) ? answer : best), undefined);
 }
 
-function isBetter(a: KnownMasters | undefined, b: KnownMasters | undefined): boolean {
+function isBetter(a: ReportedMasterMembership | undefined, b: ReportedMasterMembership | undefined): boolean {
   if (a === undefined || b === undefined) return a !== undefined;
   if (a.led !== b.led) return a.led;
   return a.lineage - b.lineage > 0 || (a.lineage === b.lineage && a.configChangeIndex > b.configChangeIndex);
@@ -43,7 +43,7 @@ async function ask(
   deploymentId: number,
   access: Access,
   waiting: Waiting,
-): Promise<KnownMasters | undefined> {
+): Promise<ReportedMasterMembership | undefined> {
   const status = await askStatus(address, access, waiting);
   if (status === undefined) return undefined;
   if (status.deploymentId !== deploymentId) {

@@ -2,7 +2,7 @@
 import { once } from "node:events";
 import type { App, HostStartContext } from "../../../nodehost/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { logFieldsOf } from "../../../shared/text/thrown.js";
+import { errorLogFields } from "../../../shared/text/thrown.js";
 import type { ProcessLifecycle } from "./process-lifecycle.js";
 
 /**
@@ -22,7 +22,7 @@ export async function runHostStartHooks(
       await Promise.race([once(signal, "abort"), app.onHostStart({ ...context, signal, logger })]);
     } catch (error) {
       if (signal.aborted) return;
-      logger.error(logFieldsOf(error), "onHostStart threw an error, so the host does not start");
+      logger.error(errorLogFields(error), "onHostStart threw an error, so the host does not start");
       lifecycle.abortStart();
       const what = `onHostStart of app "${app.name}" threw: ${errorText(error)}`;
       throw new OpError("DL_ERR_APP_INVALID", what, { cause: error });

@@ -4,14 +4,14 @@
  */
 import { createServer } from "node:net";
 import type { NodeHostConfig } from "../../../shared/config/index.js";
-import { systemCode } from "../../../shared/errors.js";
+import { systemErrorCode } from "../../../shared/errors.js";
 
 const NO_IPV6: readonly unknown[] = ["EAFNOSUPPORT", "EPROTONOSUPPORT", "EADDRNOTAVAIL"];
 
 function hasIpv6(): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer((socket) => socket.destroy());
-    server.once("error", (error) => resolve(!NO_IPV6.includes(systemCode(error))));
+    server.once("error", (error) => resolve(!NO_IPV6.includes(systemErrorCode(error))));
     server.listen({ host: "::", port: 0 }, () => server.close(() => resolve(true)));
   });
 }

@@ -3,7 +3,7 @@
  * itself logs nothing unless the application passes a logger.
  */
 import { type DestinationStream, destination, type Logger as PinoInstance, pino, stdTimeFunctions } from "pino";
-import { escapeJson } from "../../../shared/codec/json-text.js";
+import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import type { Logger } from "../../../shared/env/env.js";
 
 export type LogLevel = "debug" | "info" | "warn" | "error";
@@ -28,7 +28,7 @@ export function createPinoLogger(options: PinoLoggerOptions): Logger {
     base: { ...options.fields },
     timestamp: stdTimeFunctions.isoTime,
     formatters: { level: (label: string) => ({ level: label }) },
-    hooks: { streamWrite: escapeJson },
+    hooks: { streamWrite: escapeJsonForDisplay },
     redact: { paths: SECRET_FIELDS.flatMap((field) => [field, `*.${field}`]), censor: "***" },
   };
   return adapt(pino(settings, stream));

@@ -6,20 +6,20 @@
 
 import { existsSync } from "node:fs";
 import { type AdminService, PlannerModulePoller, startAdminService } from "../../../master/api/index.js";
-import { createDashboard, type MasterDashboardAddress } from "../../../master/dashboard/index.js";
-import { deriveTiming } from "../../../master/detect/index.js";
+import { createDashboardHandler, type MasterDashboardAddress } from "../../../master/dashboard/index.js";
+import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import {
   checkSchedules,
   Master,
   type MasterOptions,
-  type ScheduleOptions,
-  Schedules,
+  ScheduledJobRunner,
+  type ScheduledJobRunnerOptions,
 } from "../../../master/loop/index.js";
 import {
   decideMasterStart,
-  type KnownMasters,
   type MasterMember,
-  SPARE_POLL_MS,
+  type ReportedMasterMembership,
+  SPARE_MASTER_POLL_MS,
 } from "../../../master/members/index.js";
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
@@ -84,13 +84,13 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
 async function untilNeeded(
   output: Output,
   raftAddress: string,
-  ask: () => Promise<KnownMasters | undefined>,
-): Promise<KnownMasters> {
+  ask: () => Promise<ReportedMasterMembership | undefined>,
+): Promise<ReportedMasterMembership> {
   output.note(`spare master at ${raftAddress}: waits until a master is lost`);
   for (;;) {
     const known = await ask();
     if (known?.members.some((member) => member.raftAddress === raftAddress)) return known;
-    await sleep(SPARE_POLL_MS);
+    await sleep(SPARE_MASTER_POLL_MS);
   }
 }
 
@@ -107,7 +107,7 @@ export interface MasterContext {
    * answer. `present` has the ids of the replicas of shard 0 that have data in this master's directory. An empty
    * directory stays empty until the promise resolves.
    */
-  readonly known: (present: readonly number[]) => Promise<KnownMasters | undefined>;
+  readonly known: (present: readonly number[]) => Promise<ReportedMasterMembership | undefined>;
   readonly assumeNew: boolean;
   /**
    * Set by `drumline serve` on several machines, where the first master starts alone and the others are added later.
@@ -139,7 +139,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics, scrapes),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
-    pages: createDashboard({
+    pages: createDashboardHandler({
       env,
       ask: async (question) => await late.api?.look(question),
       masters: () => masterPages(late.master?.members() ?? members, raftAddress, http),
@@ -158,7 +158,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
     move: context.move,
     spares: values.spareMasters,
     dataDir: data,
-    timing: deriveTiming(downAfter),
+    timing: deriveDetectorTiming(downAfter),
     ...{ removeDownMs: values.removeDownAfter, rttMs, dataCheckIntervalMs: values.dataCheckInterval },
     logger: env.logger,
     onFatal: lifecycle.fatal,
@@ -185,7 +185,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   });
   late.api = api;
   lifecycle.defer(() => api.close());
-  const schedules = new Schedules(env, master, schedulesOf(values));
+  const schedules = new ScheduledJobRunner(env, master, schedulesOf(values));
   lifecycle.defer(() => schedules.close());
   startPlanner(lifecycle, master, values.planner);
   lifecycle.becomeReady();
@@ -239,7 +239,7 @@ function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddr
   }));
 }
 
-function schedulesOf(values: MasterConfig): ScheduleOptions {
+function schedulesOf(values: MasterConfig): ScheduledJobRunnerOptions {
   const { backupDir, backupSchedule, backupKeep, balanceWindow, balanceWindowLength, scrubSchedule } = values;
   const backup = { expression: backupSchedule, keep: backupKeep, mastersOnly: false };
   return {

@@ -9,8 +9,8 @@ import { createRealFiles } from "../../../shared/files/real-files.js";
 import {
   checkNoInstanceDropped,
   highestInstanceWithData,
+  instanceCountForMachine,
   instancePort,
-  instancesForMachine,
 } from "../../../shared/instances/index.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -56,7 +56,7 @@ export async function countInstances(values: NodeHostConfig): Promise<number> {
  * move to a machine with fewer cores. An explicit number is rejected if it is too low to cover the hosts with data.
  */
 async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
-  if (instances === "auto") return await highestInstanceWithData(data, instancesForMachine(), readHostId);
+  if (instances === "auto") return await highestInstanceWithData(data, instanceCountForMachine(), readHostId);
   await checkNoInstanceDropped(data, instances, readHostId);
   return instances;
 }

@@ -6,7 +6,7 @@
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
 import { type ErrorHandler, guardErrorHandler, isInErrorHandler } from "../../../shared/env/error-tracker.js";
-import { logFieldsOf, stackOf } from "../../../shared/text/thrown.js";
+import { errorLogFields, stackOf } from "../../../shared/text/thrown.js";
 
 /** Folders of the package's compiled code and of its sources. Stack traces name the sources if source maps are on. */
 const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]
@@ -34,7 +34,7 @@ export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">,
     if (isApplicationError(stackOf(error), origin)) {
       count.add();
       logger.error(
-        { ...logFieldsOf(error), origin },
+        { ...errorLogFields(error), origin },
         "the application left an error unhandled; the host keeps running",
       );
       // An unhandled error that comes from the application's own `onError` handler (`track`) is not passed to that

@@ -2,7 +2,7 @@
 import type { Command } from "commander";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { pluralize } from "../../../shared/text/count.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
@@ -115,7 +115,7 @@ async function createKeyspace(call: Call, name: string, flags: CreateFlags): Pro
   const { output, admin } = call;
   const bound = parseChangeLogFlag(flags.changeLog);
   if (bound !== undefined && flags.wait === false)
-    throw invalid("--change-log must wait for the shards: leave out --no-wait");
+    throw invalidArgument("--change-log must wait for the shards: leave out --no-wait");
   await checkChangeLogLevel(admin, bound);
   const dryRun = flags.dryRun === true;
   const shards = given({ shards: parseShardsFlag(flags.shards), existingShards: flags.existing });
@@ -204,7 +204,7 @@ async function changeKeyspace(call: Call, name: string, flags: ChangeFlags): Pro
   const bound = parseChangeLogFlag(flags.changeLog);
   const shards = parseShardsFlag(flags.shards);
   if (shards === undefined && (flags.wait === true || flags.allowPause === true)) {
-    throw invalid(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
+    throw invalidArgument(`${flags.wait === true ? "--wait" : "--allow-pause"} needs --shards`);
   }
   const growth = given({ shards, allowPause: flags.allowPause });
   const change = { ...membersOfFlags(flags), ...growth, force: flags.force === true, ...adminRequestOptions(flags) };

@@ -57,7 +57,7 @@ export interface HostCells {
 }
 
 /** Returns a cell for each host that is not removed. If there are more than `max`, keeps those in the worst states. */
-export function* hostCells(view: PlanView, max: number): SteppedComputation<HostCells> {
+export function* buildHostCells(view: PlanView, max: number): SteppedComputation<HostCells> {
   const cells = yield* cellsOf(view, () => true);
   const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
   if (cells.length <= max) return { hosts: cells, more: 0, writesPerSecond };
@@ -70,7 +70,7 @@ export function* hostCells(view: PlanView, max: number): SteppedComputation<Host
  * Returns one page of the host table. Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in
  * address, labels and id), and `after` (number of hosts to skip).
  */
-export function* hostPage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
+export function* getHostTablePage(view: PlanView, params: URLSearchParams): SteppedComputation<object> {
   const state = params.get("state") ?? "";
   const search = (params.get("search") ?? "").toLowerCase();
   const after = parseWholeNumberParam("after", params.get("after") ?? "0");
@@ -99,7 +99,7 @@ function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Steppe
     cells.push(...toHostMessages(view, records.slice(at, at + HOSTS_AT_ONCE)).map(cellOf));
     yield;
   }
-  const keys = new Map(records.map((record) => [record.hostId, sortKey(hostName(record))]));
+  const keys = new Map(records.map((record) => [record.hostId, sortKey(hostDisplayName(record))]));
   return cells
     .map((cell) => ({ cell, key: `${keys.get(cell.hostId)}\0${cell.hostId}` }))
     .sort((a, b) => (a.key < b.key ? -1 : 1))
@@ -107,7 +107,7 @@ function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Steppe
 }
 
 /** The name under which the dashboard shows and sorts a host. */
-export function hostName({ labels, raftAddress }: HostRecord): string {
+export function hostDisplayName({ labels, raftAddress }: HostRecord): string {
   return labels["name"] || raftAddress;
 }
 

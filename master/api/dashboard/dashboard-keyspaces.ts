@@ -12,16 +12,16 @@ import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../
 import { growthSettingsOf } from "../../db/index.js";
 import { explainGrowth } from "../../plan/index.js";
 import {
-  budgetText,
   collectKeyspaceStats,
+  describeTightestBudget,
   type KeyspaceObjectStats,
   keyspaceSummaryOf,
   type MethodRunStats,
   runsPerSecondOf,
   sumOf,
 } from "../../views/keyspace-views.js";
-import type { LeaderState } from "../../views/leader-state.js";
-import { stateOfKeyspaceShard } from "../../views/shard-views.js";
+import type { LeadingMasterState } from "../../views/leader-state.js";
+import { keyspaceShardStateWithReason } from "../../views/shard-views.js";
 
 const KEYSPACES_MAX = 200;
 const ROWS_MAX = 200;
@@ -31,7 +31,7 @@ const HOT_KEYS_MAX = 10;
  * Returns the keyspace list and the details of the keyspace `name`. Without a name, it selects the first keyspace that
  * has problems, or else the first keyspace.
  */
-export function* getKeyspacePanel(leading: LeaderState, name: string | null): SteppedComputation<object> {
+export function* getKeyspacePanel(leading: LeadingMasterState, name: string | null): SteppedComputation<object> {
   const all = yield* collectKeyspaceStats(leading.view);
   const troubled = all.filter(({ problems }) => problems.length > 0);
   const chosen = name === null ? (troubled[0] ?? all[0]) : all.find((one) => one.name === name);
@@ -44,7 +44,7 @@ export function* getKeyspacePanel(leading: LeaderState, name: string | null): St
   };
 }
 
-function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
+function detailsOf(leading: LeadingMasterState, figures: KeyspaceObjectStats): object {
   const { name, reports, failingMethods, methods, slowest, fullest } = figures;
   const record = leading.view.db.keyspaces.get(name);
   const types = new Map<string, number>(methods.map(({ type }) => [type, 0]));
@@ -61,7 +61,11 @@ function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
     effects: sumOf(reports, ({ effects }) => effects),
     perSecond: sumOf(methods, ({ perSecond }) => perSecond),
     waitingMs: slowest?.waitingMs ?? 0,
-    budget: fullest && { text: budgetText(fullest), percent: fullest.budgetPercent, shardId: fullest.budgetShardId },
+    budget: fullest && {
+      text: describeTightestBudget(fullest),
+      percent: fullest.budgetPercent,
+      shardId: fullest.budgetShardId,
+    },
     types: [...types]
       .map(([type, count]) => ({
         type,
@@ -76,7 +80,7 @@ function detailsOf(leading: LeaderState, figures: KeyspaceObjectStats): object {
     showsKeys: reports.some(({ showsKeys }) => showsKeys),
     hotKeys: hotKeysOf(reports),
     shardStates: (record?.ranges ?? []).flatMap(({ shardId }) =>
-      shardId === 0 ? [] : { shardId, state: stateOfKeyspaceShard(leading, shardId).state },
+      shardId === 0 ? [] : { shardId, state: keyspaceShardStateWithReason(leading, shardId).state },
     ),
   };
 }
@@ -88,8 +92,8 @@ function methodRow({ type, method, perSecond, outcomes, durations }: MethodRunSt
     method,
     perSecond,
     ...counts,
-    medianMs: quantileOf(durations, 0.5),
-    p99Ms: quantileOf(durations, 0.99),
+    medianMs: estimateHistogramQuantile(durations, 0.5),
+    p99Ms: estimateHistogramQuantile(durations, 0.99),
   };
 }
 
@@ -97,7 +101,7 @@ function methodRow({ type, method, perSecond, outcomes, durations }: MethodRunSt
  * Estimates a quantile from a histogram of durations. Interpolates within the bucket, as Prometheus does. The last
  * bucket has no upper bound, so its lower bound is used.
  */
-export function quantileOf(durations: readonly number[], share: number): number {
+export function estimateHistogramQuantile(durations: readonly number[], share: number): number {
   let rank = share * sumOf(durations, Number);
   for (const [at, count] of durations.entries()) {
     if (count > 0 && rank <= count) {

@@ -1,7 +1,7 @@
 /** Dashboard queries about operations. The steps of an operation are returned as structured data, not as text. */
 import type { Operation } from "../../db/index.js";
 import type { Plan, PlanView } from "../../plan/index.js";
-import type { LeaderState } from "../../views/leader-state.js";
+import type { LeadingMasterState } from "../../views/leader-state.js";
 import { operationDetailText } from "../../views/views.js";
 
 const OPEN_MAX = 200;
@@ -9,20 +9,20 @@ const ENDED_MAX = 100;
 const NOTES_MAX = 50;
 
 /** Returns the open operations, oldest first, and the most recently finished operations. */
-export function getOperationPanel({ view, plan }: LeaderState) {
-  const open = openOperations(view, plan, OPEN_MAX);
+export function getOperationPanel({ view, plan }: LeadingMasterState) {
+  const open = getOpenOperationRows(view, plan, OPEN_MAX);
   const ended = view.db.history.slice(-ENDED_MAX).reverse();
   return { open, ended: ended.map((operation) => operationRow(plan, operation)) };
 }
 
 /** Returns dashboard rows for the oldest `max` operations that have not ended. */
-export function openOperations(view: PlanView, plan: Plan, max: number) {
+export function getOpenOperationRows(view: PlanView, plan: Plan, max: number) {
   const open = [...view.db.operations.values()].sort((a, b) => a.operationId - b.operationId);
   return open.slice(0, max).map((operation) => operationRow(plan, operation));
 }
 
 /** All stored operations of one shard, newest first. */
-export function operationsOfShard({ view, plan }: LeaderState, shardId: number) {
+export function getShardOperationRows({ view, plan }: LeadingMasterState, shardId: number) {
   const all = [...view.db.history, ...view.db.operations.values()].filter((one) => one.shardId === shardId);
   return all.reverse().map((operation) => operationRow(plan, operation));
 }

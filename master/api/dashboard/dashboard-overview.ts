@@ -6,15 +6,20 @@ import type { TimeSlicer } from "../../../shared/scheduling/slicer.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../members/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
-import { capacityNotes, waitsText } from "../../plan/index.js";
-import { hostFaults } from "../../views/host-notes.js";
+import { capacityNotes, describeWaitReasons } from "../../plan/index.js";
+import { summarizeHostFaults } from "../../views/host-notes.js";
 import { collectKeyspaceStats, keyspaceSummaryOf } from "../../views/keyspace-views.js";
-import type { LeaderState } from "../../views/leader-state.js";
+import type { LeadingMasterState } from "../../views/leader-state.js";
 import { overloadNotes } from "../../views/overload-notes.js";
-import { shardCounts, shardFindings, stallLines, stateOf } from "../../views/shard-views.js";
-import { eventList, hostCounts, modeOf } from "../../views/views.js";
-import { hostCells } from "./dashboard-hosts.js";
-import { openOperations } from "./dashboard-operations.js";
+import {
+  collectShardWarnings,
+  describeTroubledReplicas,
+  shardCounts,
+  shardStateWithReason,
+} from "../../views/shard-views.js";
+import { eventList, hostCounts, masterModeWithReason } from "../../views/views.js";
+import { buildHostCells } from "./dashboard-hosts.js";
+import { getOpenOperationRows } from "./dashboard-operations.js";
 
 const HOSTS_MAX = 2_000;
 const SHARDS_MAX = 512;
@@ -38,7 +43,7 @@ interface Summary {
 }
 
 /** Data from which a dashboard query is answered. */
-export interface DashboardContext extends LeaderState {
+export interface DashboardContext extends LeadingMasterState {
   readonly slicer: Pick<TimeSlicer, "run">;
   readonly about: DeploymentInfo;
   readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
@@ -52,12 +57,12 @@ export function dashboardHeader({ view, plan, about }: DashboardContext) {
     wallClockMs: view.wallClockMs,
     operationsOpen: view.db.operations.size,
     healthyShards: plan.healthyShards,
-    ...modeOf({ view, plan }, ""),
+    ...masterModeWithReason({ view, plan }, ""),
   };
 }
 
 /** Computes the data of the dashboard's overview page, in steps. */
-export function* overview(dashboard: DashboardContext): SteppedComputation<object> {
+export function* getDashboardOverview(dashboard: DashboardContext): SteppedComputation<object> {
   const { view, plan } = dashboard;
   const counts = yield* shardCounts(view, plan);
   const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
@@ -65,8 +70,8 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
   // out, because placement rules can make them permanent. Only the `plan` command shows these imbalances.
   const notes = plan.notDone
     .filter(({ shardId, waits }) => shardId === 0 && !waits.some(({ kind }) => IMBALANCES.has(kind)))
-    .map(({ waits }) => waitsText(waits));
-  const hosts = yield* hostCells(view, HOSTS_MAX);
+    .map(({ waits }) => describeWaitReasons(waits));
+  const hosts = yield* buildHostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(dashboard) : worstShards(dashboard);
   const troubled = (yield* collectKeyspaceStats(view)).filter(({ problems }) => problems.length > 0);
   const capacity = yield* capacityNotes(view, plan);
@@ -75,9 +80,9 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
     backup: backup && pick(backup, "text", "needsAttention"),
     certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(keyspaceSummaryOf),
-    stalledReplicas: stallLines(plan),
-    ...shardFindings(dashboard),
-    hostNotes: hostFaults(view).lines,
+    stalledReplicas: describeTroubledReplicas(plan),
+    ...collectShardWarnings(dashboard),
+    hostNotes: summarizeHostFaults(view).lines,
     overloadNotes: overloadNotes(view),
     heapNotes: capacity.heap.lines,
     diskNotes: capacity.disk.lines,
@@ -86,7 +91,7 @@ export function* overview(dashboard: DashboardContext): SteppedComputation<objec
     notes: [...new Set(notes)].slice(0, NOTES_MAX),
     ...hosts,
     shards,
-    operations: openOperations(view, plan, OPERATIONS_MAX),
+    operations: getOpenOperationRows(view, plan, OPERATIONS_MAX),
     events: eventList(view, { after: 0, limit: EVENTS_MAX }).events,
   };
 }
@@ -122,6 +127,6 @@ function worstShards({ view, plan }: DashboardContext): ShardCell[] {
 function cellOf(view: PlanView, shardId: ShardId, status: ShardStatus | undefined): ShardCell[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [];
-  const { state, reason } = stateOf(view, shard, status);
+  const { state, reason } = shardStateWithReason(view, shard, status);
   return [{ shardId, name: shard.spec.name, state, reason: reason.slice(0, REASON_LENGTH_MAX) }];
 }

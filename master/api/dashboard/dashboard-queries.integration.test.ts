@@ -5,7 +5,7 @@ import { isOpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import { bigDeployment, hostIdOf } from "../../../test/kit/big-deployment.js";
 import type { LoadCurves, ReportStore } from "../../detect/index.js";
-import { waitsText } from "../../plan/index.js";
+import { describeWaitReasons } from "../../plan/index.js";
 import { toHostMessages } from "../../views/views.js";
 import { answerDashboardQuery } from "./dashboard-queries.js";
 
@@ -127,7 +127,7 @@ describe("dashboard queries with 2,100 hosts", () => {
     const planned = big.plan.notDone.filter((reason) => reason.shardId === shardId || reason.shardId === 0);
     assert.deepEqual(
       notDone,
-      planned.map((reason) => waitsText(reason.waits)),
+      planned.map((reason) => describeWaitReasons(reason.waits)),
     );
   });
 

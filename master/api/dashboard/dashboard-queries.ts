@@ -20,12 +20,12 @@ import { OpError } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { PlanView } from "../../plan/index.js";
 import { eventList } from "../../views/views.js";
-import { getHostPanel, hostName, hostPage } from "./dashboard-hosts.js";
+import { getHostPanel, getHostTablePage, hostDisplayName } from "./dashboard-hosts.js";
 import { getKeyspacePanel } from "./dashboard-keyspaces.js";
 import { getLoadPanel } from "./dashboard-load.js";
 import { getOperationPanel } from "./dashboard-operations.js";
-import { type DashboardContext, dashboardHeader, overview } from "./dashboard-overview.js";
-import { getShardPanel, shardPage } from "./dashboard-shards.js";
+import { type DashboardContext, dashboardHeader, getDashboardOverview } from "./dashboard-overview.js";
+import { getShardPanel, getShardTablePage } from "./dashboard-shards.js";
 import { parseWholeNumberParam } from "./query-params.js";
 
 const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces, operations, settings, events";
@@ -59,15 +59,15 @@ function* answer(dashboard: DashboardContext, path: string, params: URLSearchPar
   const [subject, id = ""] = path.split("/");
   switch (subject) {
     case "overview":
-      return yield* overview(dashboard);
+      return yield* getDashboardOverview(dashboard);
     case "hosts":
-      return yield* hostPage(dashboard.view, params);
+      return yield* getHostTablePage(dashboard.view, params);
     case "host":
       return getHostPanel(dashboard.view, id);
     case "load":
       return yield* getLoadPanel(dashboard.view);
     case "shards":
-      return yield* shardPage(dashboard, params);
+      return yield* getShardTablePage(dashboard, params);
     case "shard":
       return getShardPanel(dashboard, parseWholeNumberParam("the shard", id));
     case "keyspaces":
@@ -91,7 +91,7 @@ function* namesIn({ view }: DashboardContext, json: string): SteppedComputation<
     if (names[hostId] !== undefined) continue;
     const host = view.db.hosts.get(hostId);
     if (host === undefined) continue;
-    names[hostId] = hostName(host);
+    names[hostId] = hostDisplayName(host);
     count += 1;
     if (count === NAMES_MAX) break;
     yield;

@@ -9,10 +9,10 @@ import type { ShardLoad } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
-import type { LeaderState } from "../../views/leader-state.js";
+import type { LeadingMasterState } from "../../views/leader-state.js";
 import { buildPlanReply } from "../../views/plan-view.js";
-import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
-import { operationsOfShard } from "./dashboard-operations.js";
+import { reportedShardLoad, shardDetails, shardOf, shardStateWithReason } from "../../views/shard-views.js";
+import { getShardOperationRows } from "./dashboard-operations.js";
 import { parseWholeNumberParam } from "./query-params.js";
 
 const LIMIT = 50;
@@ -46,7 +46,7 @@ interface Wanted extends Filter {
 }
 
 /** Returns one page of the shard table. `params` contains the fields of `Wanted`. */
-export function* shardPage(leading: LeaderState, params: URLSearchParams): SteppedComputation<object> {
+export function* getShardTablePage(leading: LeadingMasterState, params: URLSearchParams): SteppedComputation<object> {
   const text = (name: string): string => params.get(name) ?? "";
   const limit = parseWholeNumberParam("limit", text("limit") || String(LIMIT));
   if (limit < 1 || limit > LIMIT_MAX) {
@@ -68,7 +68,7 @@ function sortOf(word: string): ShardSort | undefined {
  * matches whose ids are at most `after`. With a `sort`, `after` is ignored and `before` is 0. The generator yields no
  * values: each `yield` only lets the caller pause.
  */
-export function* selectShards(leading: LeaderState, wanted: Wanted) {
+export function* selectShards(leading: LeadingMasterState, wanted: Wanted) {
   const { view, plan } = leading;
   const first = new First(wanted.limit);
   const { after, sort } = wanted;
@@ -78,7 +78,7 @@ export function* selectShards(leading: LeaderState, wanted: Wanted) {
     yield;
     if (!isFound(shard, wanted)) continue;
     found += 1;
-    const load = sort === undefined ? undefined : loadOf(view, shard.shardId);
+    const load = sort === undefined ? undefined : reportedShardLoad(view, shard.shardId);
     if (sort !== undefined) first.offer(shard.shardId, load === undefined ? 0 : SORTS[sort](load));
     else if (shard.shardId > after) first.offer(shard.shardId, 0);
     else before += 1;
@@ -88,7 +88,7 @@ export function* selectShards(leading: LeaderState, wanted: Wanted) {
   const shards = first.ids.flatMap((shardId) => {
     const shard = view.db.shards.get(shardId);
     if (shard === undefined) return [];
-    const text = stateOf(view, shard, statuses.get(shardId));
+    const text = shardStateWithReason(view, shard, statuses.get(shardId));
     return [shardOf(view, shard, { ...text, reason: text.reason.slice(0, REASON_LENGTH_MAX) })];
   });
   return { shards, found, before, limit: wanted.limit };
@@ -98,7 +98,7 @@ export function* selectShards(leading: LeaderState, wanted: Wanted) {
  * Yields the shards that may be in `state`. For an unhealthy state it reads the masters' latest plan, which lists the
  * shards with problems, and so avoids a scan of all shards.
  */
-function* candidates({ view, plan }: LeaderState, state: string): Generator<ShardRecord> {
+function* candidates({ view, plan }: LeadingMasterState, state: string): Generator<ShardRecord> {
   if (state === "" || state === "healthy") {
     const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));
     for (const shard of view.db.shards.values()) {
@@ -110,7 +110,7 @@ function* candidates({ view, plan }: LeaderState, state: string): Generator<Shar
   for (const status of plan.shards) {
     const shard = status.health === "healthy" ? undefined : view.db.shards.get(status.shardId);
     if (shard === undefined) continue;
-    const is = stateOf(view, shard, status).state;
+    const is = shardStateWithReason(view, shard, status).state;
     if (state === is || (state === "trouble" && is !== "tombstoned")) yield shard;
   }
 }
@@ -160,7 +160,7 @@ class First {
 }
 
 /** Returns the details of one shard, with its planned actions, operations and events. Throws DL_ERR_SHARD_NOT_FOUND. */
-export function getShardPanel(leading: LeaderState, shardId: ShardId) {
+export function getShardPanel(leading: LeadingMasterState, shardId: ShardId) {
   const { view, plan } = leading;
   const subject = `shard:${shardId}`;
   const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);
@@ -169,7 +169,7 @@ export function getShardPanel(leading: LeaderState, shardId: ShardId) {
     shard: shardDetails(view, plan, shardId),
     planned: actions,
     notDone: notDone.map((reason) => reason.text),
-    operations: operationsOfShard(leading, shardId),
+    operations: getShardOperationRows(leading, shardId),
     events: events.map(({ sequence, atMs, kind, text, severity }) => {
       return { sequence, wallClockMs: atMs, kind, text, severity };
     }),

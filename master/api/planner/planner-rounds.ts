@@ -15,12 +15,12 @@ import {
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
-import { durationText } from "../../../shared/text/duration.js";
+import { exactDurationText } from "../../../shared/text/duration.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { type PlannerModuleResult, type PlanView, usesPlannerModule } from "../../plan/index.js";
-import type { LeaderState } from "../../views/leader-state.js";
-import { shardOf, stateOfKeyspaceShard } from "../../views/shard-views.js";
+import type { LeadingMasterState } from "../../views/leader-state.js";
+import { keyspaceShardStateWithReason, shardOf } from "../../views/shard-views.js";
 import { hostList } from "../../views/views.js";
 import { checkPlannerAnswer } from "./check-answer.js";
 
@@ -101,7 +101,7 @@ export class PlannerModulePoller {
     return answer;
   }
 
-  *#shardsOf(leading: LeaderState): SteppedComputation<ManagedShard[]> {
+  *#shardsOf(leading: LeadingMasterState): SteppedComputation<ManagedShard[]> {
     const { db } = leading.view;
     if (db.revision !== this.#chosen.revision) {
       const found: ShardRecord[] = [];
@@ -113,7 +113,7 @@ export class PlannerModulePoller {
     }
     const shards: ManagedShard[] = [];
     for (const shard of this.#chosen.shards) {
-      shards.push(shardFromWire(shardOf(leading.view, shard, stateOfKeyspaceShard(leading, shard.shardId))));
+      shards.push(shardFromWire(shardOf(leading.view, shard, keyspaceShardStateWithReason(leading, shard.shardId))));
       yield;
     }
     return shards;
@@ -124,7 +124,9 @@ export class PlannerModulePoller {
     if (this.#runner === undefined) return this.#failed("is missing: start every master with --planner");
     const input = { hosts: hostList(view).hosts.map(hostFromWire), shards };
     const late = new Promise<never>((_, reject) => {
-      this.#timer = timers.after(ANSWER_MS, () => reject(new Error(`no answer within ${durationText(ANSWER_MS)}`)));
+      this.#timer = timers.after(ANSWER_MS, () =>
+        reject(new Error(`no answer within ${exactDurationText(ANSWER_MS)}`)),
+      );
     });
     try {
       const answer = await Promise.race([this.#runner.ask(input), late]);

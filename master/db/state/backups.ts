@@ -57,7 +57,7 @@ export type BackupCommand =
   | { readonly kind: "setBackupSchedule"; readonly schedule: BackupScheduleRecord };
 
 export function isBackupCommand(c: { readonly kind: string }): c is BackupCommand {
-  return Object.hasOwn(BACKUP_READERS, c.kind);
+  return Object.hasOwn(BACKUP_COMMAND_READERS, c.kind);
 }
 
 export function applyBackupCommand(history: BackupHistory, c: BackupCommand): BackupHistory {
@@ -111,7 +111,7 @@ type Readers = {
 };
 
 /** The decoder for each kind of backup command. */
-export const BACKUP_READERS: Readers = {
+export const BACKUP_COMMAND_READERS: Readers = {
   recordBackup: (r) => ({ kind: "recordBackup", backup: readBackup(r) }),
   setBackupSchedule: (r) => ({ kind: "setBackupSchedule", schedule: readSchedule(r) }),
 };

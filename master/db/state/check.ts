@@ -31,7 +31,7 @@ export function hasValidIdLength(text: string): boolean {
 }
 
 /** Returns why the spec is invalid, or undefined if it is valid. */
-export function specProblem(spec: ShardSpec): string | undefined {
+export function whyShardSpecIsInvalid(spec: ShardSpec): string | undefined {
   if (!hasValidIdLength(spec.app)) return "the app needs a name of 1 to 256 characters";
   if (spec.name.length > ID_TEXT_MAX) return `the name has ${spec.name.length} characters, at most ${ID_TEXT_MAX}`;
   if (spec.region.length > ID_TEXT_MAX) return "the region's name is too long";

@@ -3,21 +3,22 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
-  applyBytes,
-  type Command,
+  applyEncodedMasterCommand,
   defaultKeyspaceOf,
   describeDefaultAfterCreation,
   describeDefaultAfterDeletion,
-  encodeCommand,
-  encodeSnapshot,
-  SnapshotDecoder,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
+  type MasterCommand,
+  MasterSnapshotDecoder,
 } from "../index.js";
 
 const AUDIT = { reason: "", atMs: 5 };
 
 function mastersAt(level: number) {
   const state = fresh();
-  const apply = (command: Command): void => assert.equal(applyBytes(state, encodeCommand(command)).code, "ok");
+  const apply = (command: MasterCommand): void =>
+    assert.equal(applyEncodedMasterCommand(state, encodeMasterCommand(command)).code, "ok");
   apply({ kind: "setFeatureLevel", level });
   return {
     state,
@@ -42,8 +43,8 @@ function mastersAt(level: number) {
     promote: (keyspace: string, name: string) => apply({ kind: "promoteCopy", keyspace, name, ...AUDIT }),
     /** The default after a snapshot. */
     chosen(): string | undefined {
-      const decoder = new SnapshotDecoder();
-      for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+      const decoder = new MasterSnapshotDecoder();
+      for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
       return defaultKeyspaceOf(decoder.finish());
     },
   };

@@ -8,7 +8,7 @@
  * set it, the masters' states would differ.
  */
 import type { MasterState, MasterView } from "./state.js";
-import { supports } from "./supports.js";
+import { isFeatureEnabled } from "./supports.js";
 
 type Keyspaces = Pick<MasterView, "keyspaces" | "lastOnlyKeyspace">;
 
@@ -20,9 +20,10 @@ function ordinaryNames({ keyspaces }: Keyspaces): string[] {
  * If there is exactly one ordinary keyspace, records it so that it remains the default. This function must be called
  * just before another ordinary keyspace is added.
  */
-export function rememberOnlyKeyspace(state: MasterState): void {
+export function keepOnlyKeyspaceAsDefault(state: MasterState): void {
   const [only, ...others] = ordinaryNames(state);
-  if (only !== undefined && others.length === 0 && supports(state, "commandsOf04")) state.lastOnlyKeyspace = only;
+  if (only !== undefined && others.length === 0 && isFeatureEnabled(state, "commandsOf04"))
+    state.lastOnlyKeyspace = only;
 }
 
 /**
@@ -39,7 +40,7 @@ export function defaultKeyspaceOf(db: Keyspaces): string | undefined {
 export function describeDefaultAfterCreation(db: MasterView, name: string): string[] {
   const names = ordinaryNames(db);
   if (names.length === 0 || names.includes(name)) return [];
-  if (!supports(db, "commandsOf04")) return ["new clients must name their keyspace from now on"];
+  if (!isFeatureEnabled(db, "commandsOf04")) return ["new clients must name their keyspace from now on"];
   if (names.length === 1)
     return [`clients that name no keyspace keep ${names[0]}; before version 0.4 they must name it`];
   return name === db.lastOnlyKeyspace ? [`new clients that name no keyspace use ${name} again`] : [];

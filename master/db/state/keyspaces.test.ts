@@ -1,35 +1,35 @@
 /** Tests keyspaces in shard 0: their ranges, their shards, and that they are part of snapshots. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SLOTS } from "../../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { create, fresh, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
-  applyBytes,
-  applyCommand,
-  type Command,
-  type CommandResult,
-  checkSupported,
-  encodeCommand,
-  encodeSnapshot,
+  applyEncodedMasterCommand,
+  applyMasterCommand,
+  checkCommandFeatureLevel,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
+  type MasterCommand,
+  type MasterCommandResult,
+  MasterSnapshotDecoder,
   type MasterState,
-  SnapshotDecoder,
   stateHash,
 } from "../index.js";
 
 const accounts = { ...spec, name: "accounts" };
 const places = [place(1), place(2), place(3)];
 
-function made(shardIds: readonly number[], change: Partial<typeof spec> = {}): Command {
+function made(shardIds: readonly number[], change: Partial<typeof spec> = {}): MasterCommand {
   return { kind: "createKeyspace", spec: { ...accounts, ...change }, shardIds, atMs: 5 };
 }
-function shardOf(firstSlot: number, keyspace = "accounts"): Command {
+function shardOf(firstSlot: number, keyspace = "accounts"): MasterCommand {
   return { kind: "createKeyspaceShard", keyspace, firstSlot, places, atMs: 6 };
 }
-function gone(deletesShards: boolean): Command {
+function gone(deletesShards: boolean): MasterCommand {
   return { kind: "deleteKeyspace", keyspace: "accounts", deletesShards, reason: "unused", atMs: 7 };
 }
-function apply(state: MasterState, command: Command): CommandResult {
-  return applyBytes(state, encodeCommand(command));
+function apply(state: MasterState, command: MasterCommand): MasterCommandResult {
+  return applyEncodedMasterCommand(state, encodeMasterCommand(command));
 }
 function shardsOf(state: MasterState): (readonly [number, number])[] {
   return (state.keyspaces.get("accounts")?.ranges ?? []).map((range) => [range.firstSlot, range.shardId]);
@@ -40,13 +40,14 @@ test("a keyspace has equal ranges, and each gets one shard, however often that i
   assert.equal(apply(state, made([0, 0])).code, "ok");
   assert.deepEqual(shardsOf(state), [
     [0, 0],
-    [SLOTS / 2, 0],
+    [KEYSPACE_SLOT_COUNT / 2, 0],
   ]);
   apply(state, create({ spec: { ...spec, name: "accounts-1" } }));
-  for (const firstSlot of [SLOTS / 2, 0, 0, SLOTS / 2]) assert.equal(apply(state, shardOf(firstSlot)).code, "ok");
+  for (const firstSlot of [KEYSPACE_SLOT_COUNT / 2, 0, 0, KEYSPACE_SLOT_COUNT / 2])
+    assert.equal(apply(state, shardOf(firstSlot)).code, "ok");
   assert.deepEqual(shardsOf(state), [
     [0, 3],
-    [SLOTS / 2, 2],
+    [KEYSPACE_SLOT_COUNT / 2, 2],
   ]);
   assert.deepEqual(
     [state.shards.size, state.shards.get(2)?.spec.name, state.shards.get(3)?.spec.name],
@@ -55,8 +56,8 @@ test("a keyspace has equal ranges, and each gets one shard, however often that i
   assert.equal(apply(state, shardOf(1)).code, "DL_ERR_REJECTED");
   assert.equal(apply(state, shardOf(0, "other")).code, "DL_ERR_KEYSPACE_NOT_FOUND");
 
-  const decoder = new SnapshotDecoder();
-  for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   const back = decoder.finish();
   assert.deepEqual(back.keyspaces.get("accounts"), state.keyspaces.get("accounts"));
   assert.equal(stateHash(back.view()), stateHash(state.view()));
@@ -92,23 +93,23 @@ test("a shard outlives its keyspace unless its deletion is requested, and anothe
 
 test("keyspaces need the feature level of 0.2", () => {
   for (const { kind } of [made([0]), shardOf(0), gone(true)]) {
-    assert.throws(() => checkSupported({ featureLevel: 1 }, kind), /install version 0\.2 or later/);
-    checkSupported({ featureLevel: 2 }, kind);
+    assert.throws(() => checkCommandFeatureLevel({ featureLevel: 1 }, kind), /install version 0\.2 or later/);
+    checkCommandFeatureLevel({ featureLevel: 2 }, kind);
   }
   const state = fresh();
-  applyCommand(state, made([0]));
+  applyMasterCommand(state, made([0]));
   assert.equal(state.events.at(-1)?.kind, "keyspace.created");
 });
 
 test("a change reaches all shards, also later ones, or none; what it does not name stays", () => {
   const state = fresh();
-  const changed = (members: Partial<typeof spec>): CommandResult =>
+  const changed = (members: Partial<typeof spec>): MasterCommandResult =>
     apply(state, { kind: "changeKeyspace", keyspace: "accounts", members, reason: "growth", atMs: 8 });
   const specs = () => [...state.shards.values()].map(({ spec: s }) => [s.voters, s.witnesses, s.placement]);
   assert.equal(changed({ voters: 5 }).code, "DL_ERR_KEYSPACE_NOT_FOUND");
   apply(state, made([0, 0, 0, 0]));
   apply(state, shardOf(0));
-  const { id: shardId } = apply(state, shardOf(SLOTS / 4));
+  const { id: shardId } = apply(state, shardOf(KEYSPACE_SLOT_COUNT / 4));
   apply(state, { kind: "updateSpec", shardId, spec: { ...spec, name: "accounts-2", witnesses: 2 }, atMs: 7 });
 
   assert.equal(changed({ voters: 1 }).code, "DL_ERR_INVALID_ARGUMENT");
@@ -125,5 +126,5 @@ test("a change reaches all shards, also later ones, or none; what it does not na
   ]);
   assert.equal(state.keyspaces.get("accounts")?.spec.voters, 5);
   assert.equal(state.events.at(-1)?.kind, "keyspace.changed");
-  assert.throws(() => checkSupported({ featureLevel: 2 }, "changeKeyspace"), { code: "DL_ERR_VERSION" });
+  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 2 }, "changeKeyspace"), { code: "DL_ERR_VERSION" });
 });

@@ -7,18 +7,18 @@
  * (splits.ts).
  */
 import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import { firstSlotOf, SLOTS } from "../../../shared/codec/slots.js";
+import { firstSlotOfRange, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { ShardSlots } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
-  type RecordVersion,
-  readDefaults,
   readList,
   readReplicaLocation,
+  readShardDefaults,
   readSpec,
-  writeDefaults,
+  type SpecEncodingVersion,
   writeList,
   writeReplicaLocation,
+  writeShardDefaults,
   writeSpec,
 } from "./records.js";
 import type { KeyspaceGrowth } from "./splits.js";
@@ -112,8 +112,8 @@ export function isKeyspaceCommand(c: { readonly kind: string }): c is KeyspaceCo
 }
 
 /** Splits the slots into ranges of equal size, one per shard. */
-export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
-  return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOf(i, shardIds.length), shardId }));
+export function divideSlotsEvenly(shardIds: readonly ShardId[]): SlotRange[] {
+  return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOfRange(i, shardIds.length), shardId }));
 }
 
 /** Returns the keyspace's settings and state for splitting shards, or the defaults if it has none. */
@@ -130,15 +130,18 @@ export function growthSettingsOf({ growth, ranges }: KeyspaceRecord): KeyspaceGr
   );
 }
 
-/** True if the numbers are valid first slots for a keyspace's ranges: they start at 0, rise, and are below `SLOTS`. */
+/**
+ * True if the numbers are valid first slots for a keyspace's ranges: they start at 0, rise, and are below
+ * `KEYSPACE_SLOT_COUNT`.
+ */
 export function areValidRangeStarts(firstSlots: readonly number[]): boolean {
-  return firstSlots[0] === 0 && firstSlots.every((slot, i) => slot < (firstSlots[i + 1] ?? SLOTS));
+  return firstSlots[0] === 0 && firstSlots.every((slot, i) => slot < (firstSlots[i + 1] ?? KEYSPACE_SLOT_COUNT));
 }
 
 /** Returns each range of the keyspace in order, as its shard id (0 = not created yet) and its first and last slot. */
 export function slotRangesOfKeyspace({ name, ranges }: KeyspaceRecord): (readonly [ShardId, ShardSlots])[] {
   return ranges.map(({ firstSlot, shardId }, i) => {
-    return [shardId, { keyspace: name, firstSlot, lastSlot: (ranges[i + 1]?.firstSlot ?? SLOTS) - 1 }];
+    return [shardId, { keyspace: name, firstSlot, lastSlot: (ranges[i + 1]?.firstSlot ?? KEYSPACE_SLOT_COUNT) - 1 }];
   });
 }
 
@@ -147,13 +150,13 @@ export function slotsByShard(keyspaces: ReadonlyTable<string, KeyspaceRecord>): 
   return new Map([...keyspaces.values()].flatMap(slotRangesOfKeyspace));
 }
 
-export function writeKeyspace(w: ByteWriter, k: KeyspaceRecord): void {
+export function writeKeyspaceRecord(w: ByteWriter, k: KeyspaceRecord): void {
   writeSpec(w, k.spec, 2);
   writeList(w, k.ranges, (to, { firstSlot, shardId }) => to.u32(firstSlot).u64(shardId));
   w.u64(k.createdAtMs);
 }
 
-export function readKeyspace(r: ByteReader): KeyspaceRecord {
+export function readKeyspaceRecord(r: ByteReader): KeyspaceRecord {
   const spec = readSpec(r, 2);
   const ranges = readList(r, (from) => ({ firstSlot: from.u32(), shardId: from.u64() }));
   return { name: spec.name, spec, ranges, createdAtMs: r.u64() };
@@ -186,19 +189,19 @@ const FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
 
 /** Writes all fields, with zero values for the absent ones, and then one byte per field that says if it is present. */
 function writeSomeMembers(w: ByteWriter, members: Partial<ShardDefaults>): void {
-  writeDefaults(w, { voters: 0, nonVotings: 0, witnesses: 0, placement: [], ...members });
+  writeShardDefaults(w, { voters: 0, nonVotings: 0, witnesses: 0, placement: [], ...members });
   for (const field of FIELDS) w.u8(field in members ? 1 : 0);
 }
 
 function readSomeMembers(r: ByteReader): Partial<ShardDefaults> {
-  const all = readDefaults(r);
+  const all = readShardDefaults(r);
   return Object.fromEntries(FIELDS.filter(() => r.bool()).map((field) => [field, all[field]]));
 }
 
 type Readers = {
   readonly [K in KeyspaceCommand["kind"]]: (
     r: ByteReader,
-    version: RecordVersion,
+    version: SpecEncodingVersion,
   ) => Extract<KeyspaceCommand, { readonly kind: K }>;
 };
 
@@ -206,7 +209,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const KEYSPACE_READERS: Readers = {
+export const KEYSPACE_COMMAND_READERS: Readers = {
   createKeyspace: (r, version) => ({
     kind: "createKeyspace",
     spec: readSpec(r, 2),

@@ -29,7 +29,7 @@ import type {
 export const LIST_ITEMS_MAX = 4096;
 
 /** Version of a shard spec in a command. Version 2 appends witnesses and placement rules. Snapshots use version 2. */
-export type RecordVersion = 1 | 2;
+export type SpecEncodingVersion = 1 | 2;
 
 // In the following lists, a value's index is its number on disk, so new values must be appended.
 const OPERATION_KINDS: readonly OperationKind[] = [
@@ -104,7 +104,7 @@ export function readHostFacts(r: ByteReader): HostFacts {
   return { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId: r.text() };
 }
 
-export function writeHost(w: ByteWriter, h: HostRecord): void {
+export function writeHostRecord(w: ByteWriter, h: HostRecord): void {
   writeHostFacts(w, h);
   writeList(w, h.pastDataSets, writeText);
   w.u64(h.maintenanceUntilMs).text(h.maintenanceReason);
@@ -115,7 +115,7 @@ export function writeHost(w: ByteWriter, h: HostRecord): void {
   w.u64(h.drainingAtMs).u64(h.drainingFrom).u64(h.acknowledgedAtMs);
 }
 
-export function readHost(r: ByteReader): HostRecord {
+export function readHostRecord(r: ByteReader): HostRecord {
   return {
     ...readHostFacts(r),
     pastDataSets: readList(r, readText),
@@ -140,11 +140,11 @@ function readSettings(r: ByteReader): ReplicaSettings {
 }
 
 /** Returns the lowest encoding version that can represent the spec. */
-export function specVersion(s: ShardSpec): RecordVersion {
+export function minSpecEncodingVersion(s: ShardSpec): SpecEncodingVersion {
   return s.witnesses === 0 && s.placement.length === 0 ? 1 : 2;
 }
 
-export function writeSpec(w: ByteWriter, s: ShardSpec, version: RecordVersion): void {
+export function writeSpec(w: ByteWriter, s: ShardSpec, version: SpecEncodingVersion): void {
   w.text(s.name).text(s.app).u64(s.voters).u64(s.nonVotings).text(s.region);
   writeSettings(w, s.settings);
   if (version === 1) return;
@@ -156,7 +156,7 @@ export function writeSpec(w: ByteWriter, s: ShardSpec, version: RecordVersion): 
  * Reads a shard spec. The result is built as a single object literal. Spreading one object into a larger object would
  * give each result its own V8 hidden class, and each such class takes 300 bytes.
  */
-export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
+export function readSpec(r: ByteReader, version: SpecEncodingVersion): ShardSpec {
   return {
     name: r.text(),
     app: r.text(),
@@ -170,12 +170,12 @@ export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
 }
 
 /** Encodes the default member counts and placement rules for new shards. */
-export function writeDefaults(w: ByteWriter, d: ShardDefaults): void {
+export function writeShardDefaults(w: ByteWriter, d: ShardDefaults): void {
   w.u64(d.voters).u64(d.nonVotings).u64(d.witnesses);
   writeList(w, d.placement, writeText);
 }
 
-export function readDefaults(r: ByteReader): ShardDefaults {
+export function readShardDefaults(r: ByteReader): ShardDefaults {
   return { voters: r.u64(), nonVotings: r.u64(), witnesses: r.u64(), placement: readList(r, readText) };
 }
 
@@ -187,7 +187,7 @@ export function readReplicaLocation(r: ByteReader): ReplicaLocation {
   return { replicaId: r.u64(), hostId: r.text(), dataSetId: r.text() };
 }
 
-export function writeShard(w: ByteWriter, s: ShardRecord): void {
+export function writeShardRecord(w: ByteWriter, s: ShardRecord): void {
   w.u64(s.shardId).text(s.clientKey);
   writeSpec(w, s.spec, 2);
   writeList(w, s.bootstrap, writeReplicaLocation);
@@ -203,7 +203,7 @@ export function writeShard(w: ByteWriter, s: ShardRecord): void {
   w.u64(s.operationId).u64(s.createdAtMs).u64(s.holdUntilMs).text(s.holdReason).u64(s.specRevision);
 }
 
-export function readShard(r: ByteReader): ShardRecord {
+export function readShardRecord(r: ByteReader): ShardRecord {
   return {
     shardId: r.u64(),
     clientKey: r.text(),
@@ -236,13 +236,13 @@ export function readOperationState(r: ByteReader): OperationState {
   return readEnumValue(r, STATES);
 }
 
-export function writeStep(w: ByteWriter, s: OperationStep): void {
+export function writeOperationStep(w: ByteWriter, s: OperationStep): void {
   w.u8(STEP_KINDS.indexOf(s.kind));
   writeList(w, s.targets, writeReplicaLocation);
   w.u64(s.expectedLineage).u64(s.expectedCci);
 }
 
-export function readStep(r: ByteReader): OperationStep {
+export function readOperationStep(r: ByteReader): OperationStep {
   const kind = readEnumValue(r, STEP_KINDS);
   const targets = readList(r, readReplicaLocation);
   return { kind, targets, expectedLineage: r.u64(), expectedCci: r.u64() };
@@ -252,7 +252,7 @@ export function writeOperation(w: ByteWriter, o: Operation): void {
   w.u64(o.operationId);
   writeOperationKind(w, o.kind);
   w.u64(o.shardId).text(o.reason);
-  writeList(w, o.steps, writeStep);
+  writeList(w, o.steps, writeOperationStep);
   w.u64(o.step).u64(o.attempt).u64(o.attempts);
   writeOperationState(w, o.state);
   w.text(o.note).u64(o.createdAtMs).u64(o.updatedAtMs);
@@ -264,7 +264,7 @@ export function readOperation(r: ByteReader): Operation {
   const kind = readOperationKind(r);
   const shardId = r.u64();
   const reason = r.text();
-  const steps = readList(r, readStep);
+  const steps = readList(r, readOperationStep);
   const step = r.u64();
   const attempt = r.u64();
   const attempts = r.u64();
@@ -296,23 +296,23 @@ export function readEvent(r: ByteReader): EventRecord {
   return { sequence, atMs, severity: readSeverity(r), kind: r.text(), subject: r.text(), text: r.text() };
 }
 
-export function writeLimits(w: ByteWriter, l: MasterLimits): void {
+export function writeMasterLimits(w: ByteWriter, l: MasterLimits): void {
   w.u64(l.repairsMax).u64(l.repairsPerHostMax).u64(l.restartsPerHostMax).u64(l.requestsPerHostMax);
 }
 
 /** Encodes whether the scheduler is paused, why, and when that last changed. */
-export function writeScheduler(w: ByteWriter, s: SchedulerPauseState): void {
+export function writeSchedulerPauseState(w: ByteWriter, s: SchedulerPauseState): void {
   w.u8(s.paused ? 1 : 0)
     .text(s.reason)
     .u64(s.changedAtMs);
 }
 
-/** Decodes what `writeScheduler` has written. */
-export function readScheduler(r: ByteReader): SchedulerPauseState {
+/** Decodes what `writeSchedulerPauseState` has written. */
+export function readSchedulerPauseState(r: ByteReader): SchedulerPauseState {
   return { paused: r.bool(), reason: r.text(), changedAtMs: r.u64() };
 }
 
-export function readLimits(r: ByteReader): MasterLimits {
+export function readMasterLimits(r: ByteReader): MasterLimits {
   return {
     repairsMax: r.u64(),
     repairsPerHostMax: r.u64(),

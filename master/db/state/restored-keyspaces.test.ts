@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { confirm, fresh, membership, place, spec } from "../../../test/kit/db/db-fixtures.js";
 import {
-  applyBytes,
-  type Command,
-  checkSupported,
-  encodeCommand,
-  encodeSnapshot,
+  applyEncodedMasterCommand,
+  checkCommandFeatureLevel,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
   keyspaceRestoreStateOf,
+  type MasterCommand,
+  MasterSnapshotDecoder,
   type MasterState,
-  SnapshotDecoder,
 } from "../index.js";
 
 const AUDIT = { reason: "why", atMs: 5 };
@@ -23,14 +23,14 @@ const CREATE = {
   atMs: 5,
 } as const;
 
-function codeOf(state: MasterState, command: Command): string {
-  return applyBytes(state, encodeCommand(command)).code;
+function codeOf(state: MasterState, command: MasterCommand): string {
+  return applyEncodedMasterCommand(state, encodeMasterCommand(command)).code;
 }
 
 /** The state of the keyspace after a snapshot. */
 function stateOf(state: MasterState, name: string): string | undefined {
-  const decoder = new SnapshotDecoder();
-  for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   const { keyspaces, shards } = decoder.finish();
   const record = keyspaces.get(name);
   return record && keyspaceRestoreStateOf(record, shards);
@@ -40,7 +40,7 @@ test("a restored keyspace never starts empty, is finished only with all data, an
   const state = fresh();
   const finish = { kind: "finishCopy", shardId: 1, ...AUDIT } as const;
   const promote = { kind: "promoteCopy", keyspace: "copy", name: "main", ...AUDIT } as const;
-  assert.throws(() => checkSupported({ featureLevel: 2 }, "createCopy"), { code: "DL_ERR_VERSION" });
+  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 2 }, "createCopy"), { code: "DL_ERR_VERSION" });
   assert.equal(codeOf(state, { ...CREATE, places: [{ ...place(1), dataSetId: "other" }] }), "DL_ERR_NOT_PLACEABLE");
   assert.deepEqual([codeOf(state, CREATE), codeOf(state, CREATE)], ["ok", "DL_ERR_KEYSPACE_EXISTS"]);
   assert.deepEqual([state.shards.size, state.operations.size, stateOf(state, "copy")], [2, 0, "restoring"]);

@@ -12,10 +12,10 @@ import type { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import {
-  type RecordVersion,
   readList,
   readReplicaLocation,
   readSpec,
+  type SpecEncodingVersion,
   writeList,
   writeReplicaLocation,
   writeSpec,
@@ -57,7 +57,7 @@ export type RestoredKeyspaceCommand =
 const RESTORING = "\0restore ";
 
 /** Returns the `clientKey` that marks a shard as being restored from the backup `source`. */
-export function restoreClientKey(source: string, shardId: ShardId): string {
+export function clientKeyForRestore(source: string, shardId: ShardId): string {
   return `${RESTORING}${shardId} ${source}`;
 }
 
@@ -82,7 +82,7 @@ export function keyspaceRestoreStateOf(
 }
 
 export function isRestoredKeyspaceCommand(c: { readonly kind: string }): c is RestoredKeyspaceCommand {
-  return Object.hasOwn(RESTORED_KEYSPACE_READERS, c.kind);
+  return Object.hasOwn(RESTORED_KEYSPACE_COMMAND_READERS, c.kind);
 }
 
 export function writeRestoredKeyspaceCommand(w: ByteWriter, c: RestoredKeyspaceCommand): void {
@@ -99,7 +99,7 @@ export function writeRestoredKeyspaceCommand(w: ByteWriter, c: RestoredKeyspaceC
 type Readers = {
   readonly [K in RestoredKeyspaceCommand["kind"]]: (
     r: ByteReader,
-    version: RecordVersion,
+    version: SpecEncodingVersion,
   ) => Extract<RestoredKeyspaceCommand, { readonly kind: K }>;
 };
 
@@ -107,7 +107,7 @@ type Readers = {
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const RESTORED_KEYSPACE_READERS: Readers = {
+export const RESTORED_KEYSPACE_COMMAND_READERS: Readers = {
   createCopy: (r, version) => ({
     kind: "createCopy",
     spec: readSpec(r, 2),

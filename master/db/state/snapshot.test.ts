@@ -5,29 +5,29 @@ import { create, facts, open, spec, withShard } from "../../../test/kit/db/db-fi
 import { CREATE_V1 } from "../../../test/kit/db/db-golden-v1.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import {
-  applyCommand,
-  type Command,
-  decodeCommand,
-  decodeResult,
-  encodeCommand,
-  encodeSnapshot,
+  applyMasterCommand,
+  decodeMasterCommand,
+  decodeMasterCommandResult,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
+  type MasterCommand,
   MasterDb,
-  SnapshotDecoder,
+  MasterSnapshotDecoder,
   stateHash,
 } from "../index.js";
-import { Table } from "./table.js";
+import { CopyOnWriteTable } from "./table.js";
 
 test("a view does not change while commands are applied; its snapshot has the state of that moment", () => {
   const state = withShard();
   const view = state.view();
   const hash = stateHash(view);
-  const chunks = encodeSnapshot(view);
+  const chunks = encodeMasterSnapshot(view);
   const first = chunks.next();
-  for (let i = 0; i < 200; i++) applyCommand(state, create());
-  applyCommand(state, open());
+  for (let i = 0; i < 200; i++) applyMasterCommand(state, create());
+  applyMasterCommand(state, open());
   assert.equal(stateHash(view), hash);
   assert.equal(view.shards.size, 1);
-  const decoder = new SnapshotDecoder();
+  const decoder = new MasterSnapshotDecoder();
   if (first.done !== true) decoder.push(first.value);
   for (const chunk of chunks) decoder.push(chunk);
   assert.equal(stateHash(decoder.finish().view()), hash);
@@ -35,10 +35,10 @@ test("a view does not change while commands are applied; its snapshot has the st
 });
 
 test("a truncated, altered or extended snapshot is refused as malformed", () => {
-  const [bytes] = [...encodeSnapshot(withShard().view())];
+  const [bytes] = [...encodeMasterSnapshot(withShard().view())];
   assert.ok(bytes !== undefined);
   const load = (b: Uint8Array): void => {
-    const decoder = new SnapshotDecoder();
+    const decoder = new MasterSnapshotDecoder();
     decoder.push(b);
     decoder.finish();
   };
@@ -59,19 +59,19 @@ test("a truncated, altered or extended snapshot is refused as malformed", () => 
 
 test("a command has the oldest version that can represent it", () => {
   const command = create({ clientKey: "k" });
-  assert.deepEqual(decodeCommand(CREATE_V1), command);
-  assert.deepEqual(encodeCommand(command), CREATE_V1);
-  const newer = encodeCommand(create({ spec: { ...spec, witnesses: 1 } }));
+  assert.deepEqual(decodeMasterCommand(CREATE_V1), command);
+  assert.deepEqual(encodeMasterCommand(command), CREATE_V1);
+  const newer = encodeMasterCommand(create({ spec: { ...spec, witnesses: 1 } }));
   assert.equal(newer[0], 2);
 });
 
 test("a snapshot of another version is refused", () => {
-  const [bytes] = [...encodeSnapshot(withShard().view())];
+  const [bytes] = [...encodeMasterSnapshot(withShard().view())];
   for (const version of [0, 1, 3]) {
     const other = Uint8Array.from(bytes ?? []);
     other[4] = version;
     const expected = { name: "MalformedError", message: `snapshot version ${version}, expected 2` };
-    assert.throws(() => new SnapshotDecoder().push(other), expected);
+    assert.throws(() => new MasterSnapshotDecoder().push(other), expected);
   }
 });
 
@@ -80,14 +80,14 @@ test("MasterDb: results by entry, lookups, save while updating, recover", async 
   const db = new MasterDb(() => {
     applied += 1;
   });
-  const commands: Command[] = [
+  const commands: MasterCommand[] = [
     { kind: "initDeployment", deploymentId: 7, atMs: 1 },
-    ...[1, 2, 3].map((i): Command => ({ kind: "registerHost", host: facts(i), atMs: 1 })),
+    ...[1, 2, 3].map((i): MasterCommand => ({ kind: "registerHost", host: facts(i), atMs: 1 })),
     create(),
   ];
-  const results = db.update(commands.map((c, i) => ({ index: i + 1, cmd: encodeCommand(c) })));
+  const results = db.update(commands.map((c, i) => ({ index: i + 1, cmd: encodeMasterCommand(c) })));
   assert.deepEqual(
-    results.map((r) => decodeResult(r).code),
+    results.map((r) => decodeMasterCommandResult(r).code),
     ["ok", "ok", "ok", "ok", "ok"],
   );
   assert.equal(applied, 1);
@@ -98,7 +98,7 @@ test("MasterDb: results by entry, lookups, save while updating, recover", async 
   const sink = {
     async write(bytes: Uint8Array): Promise<void> {
       chunks.push(bytes.slice());
-      db.update([{ index: 9, cmd: encodeCommand(create()) }]);
+      db.update([{ index: 9, cmd: encodeMasterCommand(create()) }]);
     },
   };
   const signal = new AbortController().signal;
@@ -122,7 +122,7 @@ test("Table: views are fixed, iteration order depends on keys only", () => {
     fc.property(
       fc.array(fc.tuple(fc.integer({ min: 0, max: 3_000 }), fc.option(fc.nat())), { maxLength: 100 }),
       (writes) => {
-        const table = new Table<number, number>();
+        const table = new CopyOnWriteTable<number, number>();
         const model = new Map<number, number>();
         const views: (readonly [unknown, unknown])[] = [];
         const sorted = (): unknown => [...model].sort((a, b) => a[0] - b[0]);
@@ -136,9 +136,9 @@ test("Table: views are fixed, iteration order depends on keys only", () => {
           if (key % 3 === 0) views.push([table.freeze(), sorted()]);
         }
         const entries = (t: unknown): unknown =>
-          [...(t as Table<number, number>).entries()].sort((a, b) => a[0] - b[0]);
+          [...(t as CopyOnWriteTable<number, number>).entries()].sort((a, b) => a[0] - b[0]);
         for (const [view, expected] of views) assert.deepEqual(entries(view), expected);
-        const again = new Table<number, number>();
+        const again = new CopyOnWriteTable<number, number>();
         for (const [key, value] of [...model].reverse()) again.set(key, value);
         assert.deepEqual([...again.entries()], [...table.entries()]);
       },
@@ -148,9 +148,9 @@ test("Table: views are fixed, iteration order depends on keys only", () => {
 
 test("equal parts of records share one object, after commands and after a restore", () => {
   const state = withShard();
-  for (let i = 0; i < 3; i++) applyCommand(state, create());
-  const decoder = new SnapshotDecoder();
-  for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+  for (let i = 0; i < 3; i++) applyMasterCommand(state, create());
+  const decoder = new MasterSnapshotDecoder();
+  for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
   for (const { shards } of [state.view(), decoder.finish().view()]) {
     const [first, ...others] = [...shards.values()];
     assert.ok(first !== undefined && others.length > 0);

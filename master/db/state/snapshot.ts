@@ -12,34 +12,34 @@
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { hex32 } from "../../../shared/codec/mix.js";
 import { OpError } from "../../../shared/errors.js";
-import { FEATURE_LEVEL, newerVersionNeededMessage } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, newerVersionNeededMessage } from "../../../shared/types/features.js";
 import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
-import { growthSettingsOf, type KeyspaceRecord, readKeyspace, writeKeyspace } from "./keyspaces.js";
+import { growthSettingsOf, type KeyspaceRecord, readKeyspaceRecord, writeKeyspaceRecord } from "./keyspaces.js";
 import { readMasterReplacement, writeMasterReplacement } from "./master-replacement.js";
 import {
-  readDefaults,
   readEvent,
-  readHost,
-  readLimits,
+  readHostRecord,
+  readMasterLimits,
   readOperation,
   readQuarantine,
-  readScheduler,
-  readShard,
-  writeDefaults,
+  readSchedulerPauseState,
+  readShardDefaults,
+  readShardRecord,
   writeEvent,
-  writeHost,
-  writeLimits,
+  writeHostRecord,
+  writeMasterLimits,
   writeOperation,
   writeQuarantine,
-  writeScheduler,
-  writeShard,
+  writeSchedulerPauseState,
+  writeShardDefaults,
+  writeShardRecord,
 } from "./records.js";
-import { readGrowth, readSplit, writeGrowth, writeSplit } from "./splits.js";
+import { readKeyspaceGrowth, readSplitRecord, writeKeyspaceGrowth, writeSplitRecord } from "./splits.js";
 import { MasterState, type MasterView } from "./state.js";
 import type { Operation } from "./types.js";
 
-export const SNAPSHOT_VERSION = 2;
-export const CHUNK_BYTES_MAX = 64 * 1024;
+export const MASTER_SNAPSHOT_VERSION = 2;
+export const MASTER_SNAPSHOT_CHUNK_BYTES_MAX = 64 * 1024;
 const MAGIC = 0x30534c44; // "DLS0", little-endian
 const RECORD_BYTES_MAX = 64 * 1024 * 1024;
 const HEADER_BYTES = 5;
@@ -67,8 +67,8 @@ const SECTION = {
 } as const;
 
 /** Encodes the state as snapshot chunks. The chunks' memory is not reused, so the caller may keep the chunks. */
-export function* encodeSnapshot(view: MasterView): Generator<Uint8Array, void, undefined> {
-  const out = new ByteWriter(CHUNK_BYTES_MAX + 4096);
+export function* encodeMasterSnapshot(view: MasterView): Generator<Uint8Array, void, undefined> {
+  const out = new ByteWriter(MASTER_SNAPSHOT_CHUNK_BYTES_MAX + 4096);
   const record = new ByteWriter(4096);
   let records = 0;
   const put = (section: number): void => {
@@ -76,14 +76,14 @@ export function* encodeSnapshot(view: MasterView): Generator<Uint8Array, void, u
     record.reset();
     records += 1;
   };
-  out.u32(MAGIC).u8(SNAPSHOT_VERSION);
+  out.u32(MAGIC).u8(MASTER_SNAPSHOT_VERSION);
   writeHead(record, view);
   put(SECTION.head);
   for (const [section, write] of sectionsOf(view)) {
     for (const writeOne of write) {
       writeOne(record);
       put(section);
-      if (out.length >= CHUNK_BYTES_MAX) yield* cut(out, false);
+      if (out.length >= MASTER_SNAPSHOT_CHUNK_BYTES_MAX) yield* cut(out, false);
     }
   }
   record.u64(records);
@@ -97,19 +97,19 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   function* each<T>(items: Iterable<T>, write: (w: ByteWriter, item: T) => void): Generator<WriteOne> {
     for (const item of items) yield (w) => write(w, item);
   }
-  yield [SECTION.host, each(view.hosts.values(), writeHost)];
+  yield [SECTION.host, each(view.hosts.values(), writeHostRecord)];
   yield [SECTION.operation, each(view.operations.values(), writeOperation)];
-  yield [SECTION.shard, each(view.shards.values(), writeShard)];
+  yield [SECTION.shard, each(view.shards.values(), writeShardRecord)];
   yield [SECTION.ended, each(view.history, writeOperation)];
   yield [SECTION.event, each(view.events, writeEvent)];
   yield [SECTION.quarantine, each(view.quarantines.values(), writeQuarantine)];
-  yield [SECTION.keyspace, each(view.keyspaces.values(), writeKeyspace)];
+  yield [SECTION.keyspace, each(view.keyspaces.values(), writeKeyspaceRecord)];
   const copies = [...view.keyspaces.values()].filter(({ isCopy }) => isCopy === true);
   yield [SECTION.copy, each(copies, (w, { name }) => void w.text(name))];
   yield [SECTION.spentKey, each(view.spentKeys.entries(), (w, [shardId, key]) => void w.u64(shardId).text(key))];
   // The following sections are written only when their values are set, because masters below feature level 2 refuse
   // these sections.
-  if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
+  if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeShardDefaults)];
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
   const { masterReplacement } = view;
   if (masterReplacement !== undefined)
@@ -119,9 +119,9 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   const growing = [...view.keyspaces.values()].filter(({ growth }) => growth !== undefined);
   yield [
     SECTION.growth,
-    each(growing, (w, keyspace) => writeGrowth(w.text(keyspace.name), growthSettingsOf(keyspace))),
+    each(growing, (w, keyspace) => writeKeyspaceGrowth(w.text(keyspace.name), growthSettingsOf(keyspace))),
   ];
-  yield [SECTION.split, each(view.splits.values(), writeSplit)];
+  yield [SECTION.split, each(view.splits.values(), writeSplitRecord)];
   const former = view.formerSlots.entries();
   yield [
     SECTION.formerSlots,
@@ -133,9 +133,9 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
 function* cut(out: ByteWriter, all: boolean): Generator<Uint8Array> {
   const bytes = out.finish();
   let at = 0;
-  while (bytes.length - at >= CHUNK_BYTES_MAX) {
-    yield bytes.subarray(at, at + CHUNK_BYTES_MAX);
-    at += CHUNK_BYTES_MAX;
+  while (bytes.length - at >= MASTER_SNAPSHOT_CHUNK_BYTES_MAX) {
+    yield bytes.subarray(at, at + MASTER_SNAPSHOT_CHUNK_BYTES_MAX);
+    at += MASTER_SNAPSHOT_CHUNK_BYTES_MAX;
   }
   out.reset();
   if (!all) out.bytes(bytes.subarray(at));
@@ -145,13 +145,13 @@ function* cut(out: ByteWriter, all: boolean): Generator<Uint8Array> {
 function writeHead(w: ByteWriter, v: MasterView): void {
   w.u64(v.revision).u64(v.deploymentId).u64(v.featureLevel);
   w.u64(v.nextShardId).u64(v.nextReplicaId).u64(v.nextOperationId).u64(v.nextEventSequence);
-  writeLimits(w, v.limits);
-  writeScheduler(w, v.scheduler);
+  writeMasterLimits(w, v.limits);
+  writeSchedulerPauseState(w, v.scheduler);
   w.u64(v.confirmedLineage);
 }
 
 /** Decodes a state from chunks of any size. Throws MalformedError if the input is not a complete snapshot. */
-export class SnapshotDecoder {
+export class MasterSnapshotDecoder {
   readonly #state = new MasterState();
   readonly #operations = new Map<number, Operation>();
   #rest = new Uint8Array(0);
@@ -189,8 +189,8 @@ export class SnapshotDecoder {
   #start(r: ByteReader): void {
     if (r.u32() !== MAGIC) throw new MalformedError("not a snapshot of shard 0");
     const version = r.u8();
-    if (version > SNAPSHOT_VERSION) this.#laterVersion = version;
-    else if (version < SNAPSHOT_VERSION) throw unknownVersion(version);
+    if (version > MASTER_SNAPSHOT_VERSION) this.#laterVersion = version;
+    else if (version < MASTER_SNAPSHOT_VERSION) throw unknownVersion(version);
     this.#started = true;
   }
 
@@ -210,7 +210,7 @@ export class SnapshotDecoder {
         this.#head(r);
         break;
       case SECTION.host: {
-        const host = readHost(r);
+        const host = readHostRecord(r);
         state.hosts.set(host.hostId, host);
         break;
       }
@@ -237,7 +237,7 @@ export class SnapshotDecoder {
         state.spendKey(r.u64(), r.text());
         break;
       case SECTION.shardDefaults:
-        state.shardDefaults = readDefaults(r);
+        state.shardDefaults = readShardDefaults(r);
         break;
       case SECTION.snapshotRate:
         state.snapshotRate = r.u64();
@@ -264,7 +264,7 @@ export class SnapshotDecoder {
     const state = this.#state;
     switch (section) {
       case SECTION.keyspace: {
-        const keyspace = readKeyspace(r);
+        const keyspace = readKeyspaceRecord(r);
         state.keyspaces.set(keyspace.name, keyspace);
         break;
       }
@@ -272,10 +272,10 @@ export class SnapshotDecoder {
         this.#addToKeyspace(r.text(), { isCopy: true });
         break;
       case SECTION.growth:
-        this.#addToKeyspace(r.text(), { growth: readGrowth(r) });
+        this.#addToKeyspace(r.text(), { growth: readKeyspaceGrowth(r) });
         break;
       case SECTION.split: {
-        const split = readSplit(r);
+        const split = readSplitRecord(r);
         state.splits.set(split.shardId, split);
         break;
       }
@@ -288,7 +288,7 @@ export class SnapshotDecoder {
   }
 
   #shard(r: ByteReader): void {
-    const shard = readShard(r);
+    const shard = readShardRecord(r);
     const operation = this.#operations.get(shard.operationId);
     if (shard.operationId !== 0 && operation === undefined) throw new MalformedError("shard without its operation");
     this.#operations.delete(shard.operationId);
@@ -311,14 +311,14 @@ export class SnapshotDecoder {
     state.nextReplicaId = r.u64();
     state.nextOperationId = r.u64();
     state.nextEventSequence = r.u64();
-    state.limits = readLimits(r);
-    state.scheduler = readScheduler(r);
+    state.limits = readMasterLimits(r);
+    state.scheduler = readSchedulerPauseState(r);
     state.confirmedLineage = r.u64();
   }
 }
 
 function unknownVersion(version: number): MalformedError {
-  return new MalformedError(`snapshot version ${version}, expected ${SNAPSHOT_VERSION}`);
+  return new MalformedError(`snapshot version ${version}, expected ${MASTER_SNAPSHOT_VERSION}`);
 }
 
 /** Returns the error for a snapshot with a newer version, based on the feature level in its first record, `head`. */
@@ -326,7 +326,7 @@ function whyUnreadable(version: number, head: ByteReader): Error {
   head.u64();
   head.u64();
   const level = head.u64();
-  return level > FEATURE_LEVEL
+  return level > FEATURE_LEVEL_MAX
     ? new OpError("DL_ERR_VERSION", newerVersionNeededMessage(level))
     : unknownVersion(version);
 }
@@ -335,7 +335,7 @@ function whyUnreadable(version: number, head: ByteReader): Error {
 export function stateHash(view: MasterView): string {
   let a = 0x811c9dc5;
   let b = 0x9e3779b9;
-  for (const chunk of encodeSnapshot(view)) {
+  for (const chunk of encodeMasterSnapshot(view)) {
     for (const byte of chunk) {
       a = Math.imul(a ^ byte, 0x01000193);
       b = Math.imul(b ^ byte, 0x85ebca6b) ^ (b >>> 15);

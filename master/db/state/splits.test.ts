@@ -1,30 +1,30 @@
 /** Tests splits in shard 0: their two outcomes, what they exclude, and that any order of commands keeps the slots whole. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SLOTS } from "../../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { confirm, membership, open, place, spec, withShard } from "../../../test/kit/db/db-fixtures.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import {
-  applyBytes,
+  applyEncodedMasterCommand,
   areValidRangeStarts,
-  type Command,
-  checkSupported,
-  encodeCommand,
-  encodeSnapshot,
+  checkCommandFeatureLevel,
+  encodeMasterCommand,
+  encodeMasterSnapshot,
   findRetiringSplit,
   growthSettingsOf,
+  listOpenSplits,
+  type MasterCommand,
+  MasterSnapshotDecoder,
   type MasterState,
-  openSplits,
   retiredShardsOf,
-  SnapshotDecoder,
   stateHash,
 } from "../index.js";
 
 const main = { ...spec, name: "main" };
 const AT = { reason: "test", atMs: 9 };
 
-function apply(state: MasterState, command: Command) {
-  return applyBytes(state, encodeCommand(command));
+function apply(state: MasterState, command: MasterCommand) {
+  return applyEncodedMasterCommand(state, encodeMasterCommand(command));
 }
 /** Shard 1 has all slots. */
 function withKeyspace(): MasterState {
@@ -32,11 +32,11 @@ function withKeyspace(): MasterState {
   apply(state, { kind: "createKeyspace", spec: main, shardIds: [1], atMs: 8 });
   return state;
 }
-function begin(state: MasterState, shardId: number, atSlot: number, afterSplitId = 0): Command {
+function begin(state: MasterState, shardId: number, atSlot: number, afterSplitId = 0): MasterCommand {
   const cci = state.shards.get(shardId)?.confirmed?.configChangeIndex ?? 0;
   return { kind: "beginSplit", shardId, atSlot, lineage: 0, cci, afterSplitId, pauseMaxMs: 1, ...AT };
 }
-function step(state: MasterState, kind: "publishSplit" | "endSplit", shardId: number): Command {
+function step(state: MasterState, kind: "publishSplit" | "endSplit", shardId: number): MasterCommand {
   return { kind, shardId, splitId: state.splits.get(shardId)?.splitId ?? 0, atMs: 9 };
 }
 function split(state: MasterState, shardId: number, atSlot: number): void {
@@ -47,12 +47,22 @@ function split(state: MasterState, shardId: number, atSlot: number): void {
 function rangesOf(state: MasterState): number[][] {
   return (state.keyspaces.get("main")?.ranges ?? []).map(({ firstSlot, shardId }) => [firstSlot, shardId]);
 }
-const cancel = (operationId: number): Command => ({ kind: "cancelOperation", operationId, holdUntilMs: 0, ...AT });
-const gone = (deletesShards: boolean): Command => ({ kind: "deleteKeyspace", keyspace: "main", deletesShards, ...AT });
+const cancel = (operationId: number): MasterCommand => ({
+  kind: "cancelOperation",
+  operationId,
+  holdUntilMs: 0,
+  ...AT,
+});
+const gone = (deletesShards: boolean): MasterCommand => ({
+  kind: "deleteKeyspace",
+  keyspace: "main",
+  deletesShards,
+  ...AT,
+});
 
 test("the children appear with the publication, after which the split cannot be canceled", () => {
   const state = withKeyspace();
-  assert.throws(() => checkSupported({ featureLevel: 3 }, "beginSplit"), /feature level 4/);
+  assert.throws(() => checkCommandFeatureLevel({ featureLevel: 3 }, "beginSplit"), /feature level 4/);
   assert.equal(apply(state, begin(state, 1, 100, 40)).id, 41, "the id is above the last one that the shard knows");
   assert.deepEqual([state.shards.size, rangesOf(state)], [1, [[0, 1]]]);
   assert.equal(apply(state, open()).code, "DL_ERR_OPERATION_OPEN", "its members do not change meanwhile");
@@ -82,7 +92,7 @@ test("the children appear with the publication, after which the split cannot be 
   assert.deepEqual([state.view().tombstones, state.splits.size], [3, 0]);
 });
 
-const ENDINGS: Readonly<Record<string, Command>> = {
+const ENDINGS: Readonly<Record<string, MasterCommand>> = {
   "a cancellation": cancel(2),
   "a failure": { kind: "finishOperation", operationId: 2, fromStep: 0, state: "failed", note: "late", atMs: 9 },
   "a recovery": {
@@ -103,7 +113,7 @@ for (const [what, ending] of Object.entries(ENDINGS)) {
     assert.equal(apply(state, step(state, "publishSplit", 1)).code, "DL_ERR_FENCED");
     assert.equal(state.shards.get(1)?.failure, undefined, "no member is blamed");
     apply(state, step(state, "endSplit", 1));
-    assert.deepEqual(openSplits(state), []);
+    assert.deepEqual(listOpenSplits(state), []);
   });
 }
 
@@ -152,7 +162,10 @@ test("a deleted parent ends its split, whose record stays until the last descend
   apply(state, step(state, "publishSplit", 1));
   apply(state, { kind: "tombstoneShard", shardId: 1, ...AT });
   apply(state, { kind: "forgetShards", shardIds: [1] });
-  assert.deepEqual([openSplits(state), findRetiringSplit(state, 1)?.stage, state.shards.has(1)], [[], "done", false]);
+  assert.deepEqual(
+    [listOpenSplits(state), findRetiringSplit(state, 1)?.stage, state.shards.has(1)],
+    [[], "done", false],
+  );
   split(state, 2, 50);
   assert.deepEqual(retiredShardsOf(state, "main"), [2]);
   apply(state, gone(true));
@@ -161,10 +174,10 @@ test("a deleted parent ends its split, whose record stays until the last descend
 
 test("in any order of commands every slot has one living shard, and a snapshot has all of it", () => {
   const id = fc.integer({ min: 1, max: 7 });
-  const slot = fc.constantFrom(0, 1, 100, 4_096, 8_192, 12_000, SLOTS - 1, SLOTS);
-  const commandsFor = (state: MasterState, shardId: number, at: number): Command[] => [
-    ...new Array<Command>(3).fill(begin(state, shardId, at)),
-    ...openSplits(state).flatMap((one) => [
+  const slot = fc.constantFrom(0, 1, 100, 4_096, 8_192, 12_000, KEYSPACE_SLOT_COUNT - 1, KEYSPACE_SLOT_COUNT);
+  const commandsFor = (state: MasterState, shardId: number, at: number): MasterCommand[] => [
+    ...new Array<MasterCommand>(3).fill(begin(state, shardId, at)),
+    ...listOpenSplits(state).flatMap((one) => [
       step(state, "publishSplit", one.shardId),
       step(state, "endSplit", one.shardId),
     ]),
@@ -196,9 +209,9 @@ test("in any order of commands every slot has one living shard, and a snapshot h
       assert.equal(new Set(ranges.map((range) => range.shardId)).size, ranges.length);
       for (const { shardId: own } of ranges)
         assert.ok(state.shards.get(own)?.tombstone === false && !findRetiringSplit(state, own));
-      assert.ok(openSplits(state).length <= 1);
-      const decoder = new SnapshotDecoder();
-      for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+      assert.ok(listOpenSplits(state).length <= 1);
+      const decoder = new MasterSnapshotDecoder();
+      for (const chunk of encodeMasterSnapshot(state.view())) decoder.push(chunk);
       const restored = decoder.finish();
       assert.equal(stateHash(restored.view()), stateHash(state.view()));
       assert.deepEqual([...restored.keyspaces.values()], [...state.keyspaces.values()]);

@@ -137,7 +137,7 @@ export function isSplitOpen({ stage }: SplitRecord): boolean {
 }
 
 /** Returns the splits that are still open, which means neither done nor undone. */
-export function openSplits({ splits }: Splits): SplitRecord[] {
+export function listOpenSplits({ splits }: Splits): SplitRecord[] {
   return splits.size === 0 ? [] : [...splits.values()].filter(isSplitOpen);
 }
 
@@ -166,11 +166,11 @@ export function retiredShardsOf(
 }
 
 /** Returns the range of slots that the parent had, which is the union of the children's ranges. */
-export function boundsOfSplit({ children }: SplitRecord): SlotBounds {
+export function parentSlotBoundsOf({ children }: SplitRecord): SlotBounds {
   return { firstSlot: children[0]?.firstSlot ?? 0, lastSlot: children.at(-1)?.lastSlot ?? 0 };
 }
 
-export function writeSplit(w: ByteWriter, s: SplitRecord): void {
+export function writeSplitRecord(w: ByteWriter, s: SplitRecord): void {
   w.u64(s.shardId).u64(s.splitId).text(s.keyspace).u8(STAGES.indexOf(s.stage));
   writeList(w, s.children, (to, child) => {
     writeMembership(to.u64(child.shardId).u32(child.firstSlot).u32(child.lastSlot), child.membership);
@@ -179,7 +179,7 @@ export function writeSplit(w: ByteWriter, s: SplitRecord): void {
   w.u64(s.pauseMaxMs).u64(s.begunAtMs).u64(s.changedAtMs);
 }
 
-export function readSplit(r: ByteReader): SplitRecord {
+export function readSplitRecord(r: ByteReader): SplitRecord {
   return {
     shardId: r.u64(),
     splitId: r.u64(),
@@ -198,13 +198,13 @@ export function readSplit(r: ByteReader): SplitRecord {
   };
 }
 
-export function writeGrowth(w: ByteWriter, g: KeyspaceGrowth): void {
+export function writeKeyspaceGrowth(w: ByteWriter, g: KeyspaceGrowth): void {
   writeWanted(w.u64(g.createdShards).u8(g.wasCreatedAuto ? 1 : 0), g)
     .u64(g.failures)
     .u64(g.failedAtMs);
 }
 
-export function readGrowth(r: ByteReader): KeyspaceGrowth {
+export function readKeyspaceGrowth(r: ByteReader): KeyspaceGrowth {
   return {
     createdShards: r.u64(),
     wasCreatedAuto: r.bool(),
@@ -227,7 +227,7 @@ function readWanted(r: ByteReader): KeyspaceGrowth["wanted"] {
 }
 
 export function isSplitCommand(c: { readonly kind: string }): c is SplitCommand {
-  return Object.hasOwn(SPLIT_READERS, c.kind);
+  return Object.hasOwn(SPLIT_COMMAND_READERS, c.kind);
 }
 
 export function writeSplitCommand(w: ByteWriter, c: SplitCommand): void {
@@ -245,7 +245,7 @@ type Readers = { readonly [K in SplitCommand["kind"]]: (r: ByteReader) => Extrac
  * The decoder for each kind of command. Object literals are evaluated from left to right, so the order of the fields is
  * the order of the bytes.
  */
-export const SPLIT_READERS: Readers = {
+export const SPLIT_COMMAND_READERS: Readers = {
   beginSplit: (r) => ({
     kind: "beginSplit",
     shardId: r.u64(),

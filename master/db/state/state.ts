@@ -14,9 +14,9 @@ import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
 import { ShardRecordInterner } from "./sharing.js";
 import type { SlotBounds, SplitRecord } from "./splits.js";
-import { type ReadonlyTable, Table } from "./table.js";
+import { CopyOnWriteTable, type ReadonlyTable } from "./table.js";
 import {
-  DEFAULT_LIMITS,
+  DEFAULT_MASTER_LIMITS,
   type EventRecord,
   type HostRecord,
   type MasterLimits,
@@ -100,7 +100,7 @@ export class MasterState {
   nextReplicaId = 1;
   nextOperationId = 1;
   nextEventSequence = 1;
-  limits: MasterLimits = DEFAULT_LIMITS;
+  limits: MasterLimits = DEFAULT_MASTER_LIMITS;
   snapshotRate = 0;
   lastOnlyKeyspace = "";
   shardDefaults: ShardDefaults | undefined;
@@ -109,19 +109,19 @@ export class MasterState {
   backups: BackupHistory = NO_BACKUPS;
   history: readonly Operation[] = [];
   events: readonly EventRecord[] = [];
-  readonly hosts = new Table<HostId, HostRecord>();
-  readonly keyspaces = new Table<string, KeyspaceRecord>();
-  readonly splits = new Table<ShardId, SplitRecord>();
-  readonly formerSlots = new Table<ShardId, SlotBounds>();
-  readonly quarantines = new Table<ShardId, Quarantine>();
-  readonly #operations = new Table<number, Operation>();
-  readonly #shards = new Table<ShardId, ShardRecord>();
-  readonly #clientKeys = new Table<string, ShardId>();
-  readonly #spentKeys = new Table<ShardId, string>();
+  readonly hosts = new CopyOnWriteTable<HostId, HostRecord>();
+  readonly keyspaces = new CopyOnWriteTable<string, KeyspaceRecord>();
+  readonly splits = new CopyOnWriteTable<ShardId, SplitRecord>();
+  readonly formerSlots = new CopyOnWriteTable<ShardId, SlotBounds>();
+  readonly quarantines = new CopyOnWriteTable<ShardId, Quarantine>();
+  readonly #operations = new CopyOnWriteTable<number, Operation>();
+  readonly #shards = new CopyOnWriteTable<ShardId, ShardRecord>();
+  readonly #clientKeys = new CopyOnWriteTable<string, ShardId>();
+  readonly #spentKeys = new CopyOnWriteTable<ShardId, string>();
   /** Lower bound of the shard ids in `#spentKeys`. */
   #spentFrom = Number.POSITIVE_INFINITY;
-  readonly #names = new Table<string, ShardId>();
-  readonly #placedCounts = new Table<HostId, number>();
+  readonly #names = new CopyOnWriteTable<string, ShardId>();
+  readonly #placedCounts = new CopyOnWriteTable<HostId, number>();
   readonly #sharing = new ShardRecordInterner();
   #tombstones = 0;
 
@@ -233,7 +233,7 @@ export class MasterState {
   }
 }
 
-function toggle(table: Table<string, ShardId>, key: string, shardId: ShardId, on: boolean): void {
+function toggle(table: CopyOnWriteTable<string, ShardId>, key: string, shardId: ShardId, on: boolean): void {
   if (on) table.set(key, shardId);
   else if (table.get(key) === shardId) table.delete(key);
 }

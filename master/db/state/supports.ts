@@ -3,10 +3,16 @@
  * that log entry while the other masters apply it. That master's state would then differ permanently.
  *
  * To add a command, add a row with its kind to FEATURES (shared/types/features.ts). Store.propose then refuses the
- * command below that feature level. Call `supports` first if your code has a fallback, or needs to explain the refusal.
+ * command below that feature level. Call `isFeatureEnabled` first if your code has a fallback, or needs to explain the
+ * refusal.
  */
 import { OpError } from "../../../shared/errors.js";
-import { FEATURES, type Feature, FIRST_LEVEL_REQUIRING_HOSTS, versionOfLevel } from "../../../shared/types/features.js";
+import {
+  type Feature,
+  FIRST_LEVEL_NEEDING_ALL_HOSTS,
+  REQUIRED_FEATURE_LEVELS,
+  versionOfLevel,
+} from "../../../shared/types/features.js";
 import type { MasterView } from "./state.js";
 
 type Levelled = Pick<MasterView, "featureLevel">;
@@ -15,20 +21,22 @@ type Levelled = Pick<MasterView, "featureLevel">;
  * True if the feature level allows the feature. Then every master supports the feature, and a master that does not
  * support it cannot join.
  */
-export function supports(state: Levelled, feature: Feature): boolean {
-  return state.featureLevel >= FEATURES[feature];
+export function isFeatureEnabled(state: Levelled, feature: Feature): boolean {
+  return state.featureLevel >= REQUIRED_FEATURE_LEVELS[feature];
 }
 
 /** Throws DL_ERR_VERSION if the feature level is too low for this kind of command. */
-export function checkSupported(state: Levelled, kind: string): void {
-  if (!isFeature(kind) || supports(state, kind)) return;
-  const version = versionOfLevel(FEATURES[kind]);
-  const what = `${kind} needs feature level ${FEATURES[kind]}, ${state.featureLevel} is in force`;
+export function checkCommandFeatureLevel(state: Levelled, kind: string): void {
+  if (!isFeature(kind) || isFeatureEnabled(state, kind)) return;
+  const version = versionOfLevel(REQUIRED_FEATURE_LEVELS[kind]);
+  const what = `${kind} needs feature level ${REQUIRED_FEATURE_LEVELS[kind]}, ${state.featureLevel} is in force`;
   const hosts =
-    FEATURES[kind] < FIRST_LEVEL_REQUIRING_HOSTS ? "" : " and hosts, or in a new deployment wait until a host is up";
+    REQUIRED_FEATURE_LEVELS[kind] < FIRST_LEVEL_NEEDING_ALL_HOSTS
+      ? ""
+      : " and hosts, or in a new deployment wait until a host is up";
   throw new OpError("DL_ERR_VERSION", `${what}: install version ${version} or later on all masters${hosts}`);
 }
 
 function isFeature(name: string): name is Feature {
-  return Object.hasOwn(FEATURES, name);
+  return Object.hasOwn(REQUIRED_FEATURE_LEVELS, name);
 }

@@ -100,7 +100,7 @@ export function changedKeys<K extends string | number, V>(
 }
 
 /** A mutable map that can return cheap immutable views of itself (`freeze`). It stores its entries in hash buckets. */
-export class Table<K extends string | number, V> implements ReadonlyTable<K, V> {
+export class CopyOnWriteTable<K extends string | number, V> implements ReadonlyTable<K, V> {
   #buckets: (Map<K, V> | undefined)[] = [];
   /**
    * Buckets that were created or copied since the last view. Only these buckets may be changed in place, because all

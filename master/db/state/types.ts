@@ -75,7 +75,7 @@ export interface ReplicaLocation {
 }
 
 /** The most recent failure of an operation on the shard. It is used for backoff and in explanations. */
-export interface ShardFailure {
+export interface ShardOperationFailure {
   readonly count: number;
   readonly operationId: number;
   readonly replicaId: ReplicaId;
@@ -105,7 +105,7 @@ export interface ShardRecord {
   readonly dataSets: ReadonlyMap<ReplicaId, DataSetId>;
   /** The shard is deleted, and all its replicas must be removed. */
   readonly tombstone: boolean;
-  readonly failure: ShardFailure | undefined;
+  readonly failure: ShardOperationFailure | undefined;
   /** The open operation; 0 = none. */
   readonly operationId: number;
   readonly createdAtMs: number;
@@ -248,7 +248,7 @@ export interface MasterLimits {
   readonly requestsPerHostMax: number;
 }
 
-export const DEFAULT_LIMITS: MasterLimits = {
+export const DEFAULT_MASTER_LIMITS: MasterLimits = {
   repairsMax: 64,
   repairsPerHostMax: 8,
   restartsPerHostMax: 64,

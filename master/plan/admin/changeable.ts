@@ -6,7 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
-import { waitsText, waitText } from "../wait-text.js";
+import { describeWaitReason, describeWaitReasons } from "../wait-text.js";
 
 /** The facts about a shard whose leader reports the confirmed membership. */
 export interface ShardFactsWithLeader extends ShardFacts {
@@ -26,11 +26,14 @@ export function requireChangeableShard(ctx: PlanContext, shardId: ShardId): Shar
   }
   if (!ctx.mayPlan) {
     const code = detector.mode === "warming" ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
-    throw new OpError(code, `the masters are making no changes at the moment: ${waitsText(ctx.restraints)}`);
+    throw new OpError(code, `the masters are making no changes at the moment: ${describeWaitReasons(ctx.restraints)}`);
   }
   const held = ctx.holdOf(shard);
   if (held !== undefined)
-    throw new OpError("DL_ERR_REJECTED", `shard ${shardId} is ${waitText(held)}; drumline shard release ends that`);
+    throw new OpError(
+      "DL_ERR_REJECTED",
+      `shard ${shardId} is ${describeWaitReason(held)}; drumline shard release ends that`,
+    );
   const operation = db.operations.get(shard.operationId);
   if (operation !== undefined) {
     const what = `operation ${operation.operationId} (${operation.kind}) of shard ${shardId} is open`;

@@ -6,15 +6,15 @@
  * the member's host is in use and not slow, and fits the shard's rule for leaders.
  */
 import { OpError } from "../../../shared/errors.js";
-import { troubleText } from "../../../shared/types/control.js";
+import { applyTroubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
-import { findMemberLeaderConcern, isPreferredLeader, type LeaderConcern } from "../eligibility.js";
+import { findMemberLeaderConcern, isPreferredLeaderHost, type LeaderConcern } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import { filterText } from "../placement/placement-rules.js";
+import { formatHostFilters } from "../placement/placement-rules.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
-import type { PlannedAction, PlanView, WaitsForShard } from "../types.js";
+import type { PlannedAction, PlanView, ShardWaitReasons } from "../types.js";
 import { leaderTransferObstacleText } from "../wait-text.js";
 import type { LeaderTransferObstacle } from "../waits.js";
 import { requireChangeableShard, type ShardFactsWithLeader } from "./changeable.js";
@@ -32,7 +32,7 @@ export interface AcceptedLeaderTransfer {
  * Validates an operator's request to move the shard's leadership to this host. Throws the errors of
  * `requireChangeableShard`, and DL_ERR_UNSAFE if the replica on this host must not lead.
  */
-export function requestLeader(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeaderTransfer {
+export function validateLeaderTransfer(view: PlanView, shardId: ShardId, hostId: HostId): AcceptedLeaderTransfer {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const facts = requireChangeableShard(ctx, shardId);
   const target = facts.voters.find((m) => m.hostId === hostId);
@@ -70,14 +70,14 @@ export function whyMemberCannotLead(
   if (concern !== undefined) return describeConcern(ctx, target, concern);
   const { shard, voters } = facts;
   const rule = ctx.rules(shard.spec).leader;
-  const isPreferred = ({ hostId }: MemberFacts): boolean => isPreferredLeader(ctx, shard.spec, hostId);
+  const isPreferred = ({ hostId }: MemberFacts): boolean => isPreferredLeaderHost(ctx, shard.spec, hostId);
   if (
     rule === undefined ||
     isPreferred(target) ||
     !voters.some((m) => m.live && m.trouble === undefined && isPreferred(m))
   )
     return undefined;
-  return { kind: "rule", filters: filterText(rule) };
+  return { kind: "rule", filters: formatHostFilters(rule) };
 }
 
 /**
@@ -87,7 +87,8 @@ export function whyMemberCannotLead(
 function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderConcern): LeaderTransferObstacle {
   const { hostId, condition, match, trouble } = member;
   if (concern === "notLive" || concern === "unconfirmed") return { kind: "notLive", condition, match };
-  if (concern === "applyTrouble" && trouble !== undefined) return { kind: "trouble", evidence: troubleText(trouble) };
+  if (concern === "applyTrouble" && trouble !== undefined)
+    return { kind: "trouble", evidence: applyTroubleText(trouble) };
   if (concern === "diskFull") return { kind: "diskFull" };
   if (concern === "hostSlow") return { kind: "slow", evidence: ctx.slow.hosts.get(hostId) ?? "" };
   return { kind: "host", state: ctx.evacuationReason(hostId) ?? ctx.host(hostId)?.state ?? "Unknown" };
@@ -95,13 +96,13 @@ function describeConcern(ctx: PlanContext, member: MemberFacts, concern: LeaderC
 
 interface RequestedTransfers {
   readonly actions: readonly PlannedAction[];
-  readonly notDone: readonly WaitsForShard[];
+  readonly notDone: readonly ShardWaitReasons[];
 }
 
 /** Plans the leader transfers that operators have requested and that are still open. */
-export function transferRequestedLeaders(ctx: PlanContext): RequestedTransfers {
+export function planRequestedLeaderTransfers(ctx: PlanContext): RequestedTransfers {
   const actions: PlannedAction[] = [];
-  const notDone: WaitsForShard[] = [];
+  const notDone: ShardWaitReasons[] = [];
   for (const [shardId, replicaId] of ctx.mayPlan ? (ctx.view.requestedLeaders ?? []) : []) {
     const facts = factsIfShardHasLeader(ctx, shardId);
     const target = facts?.voters.find((m) => m.replicaId === replicaId);

@@ -8,8 +8,8 @@ import { isOpError } from "../../../shared/errors.js";
 import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { requestLeader, requestMove } from "../index.js";
-import { waitsText } from "../wait-text.js";
+import { prepareReplicaMove, validateLeaderTransfer } from "../index.js";
+import { describeWaitReasons } from "../wait-text.js";
 
 function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);
@@ -36,10 +36,10 @@ function hostIdsOf(world: World, shardId: number): string[] {
 
 function move(world: World, from: string, to: string, shardId = 1): string {
   const request = { shardId, from, to, why: "test (by ann)" };
-  const { command, against } = requestMove(world.view(), request);
+  const { command, against } = prepareReplicaMove(world.view(), request);
   assert.ok(command !== undefined);
   assert.equal(world.commit(command).code, "ok");
-  const again = requestMove(world.view(), request);
+  const again = prepareReplicaMove(world.view(), request);
   assert.deepEqual(
     [again.command, again.operationId],
     [undefined, world.state.nextOperationId - 1],
@@ -59,7 +59,7 @@ test("a replica moves to the named host, the leadership moves first, and balanci
   assert.ok(voterHosts(world).includes(to) && !voterHosts(world).includes(from));
   assert.deepEqual(world.removedLeaders, []);
   assert.equal(world.state.history.at(-1)?.state, "done");
-  const done = requestMove(world.view(), { shardId: 1, from, to, why: "" });
+  const done = prepareReplicaMove(world.view(), { shardId: 1, from, to, why: "" });
   assert.deepEqual([done.command, done.operationId], [undefined, 0]);
   const after = voterHosts(world).sort();
   world.run(CONFIG.coolMs - 5_000);
@@ -75,7 +75,7 @@ test("M1: a move is refused while the shard has no quorum to spare, and while th
   quiet(world);
   const [from = "", lost = ""] = voterHosts(world);
   const to = freeHost(world);
-  const request = () => requestMove(world.view(), { shardId: 1, from, to, why: "" });
+  const request = () => prepareReplicaMove(world.view(), { shardId: 1, from, to, why: "" });
   world.kill(Number(lost.slice(1)));
   world.run(TIMING.suspectMs + 1_000);
   world.kill(Number(voterHosts(world)[2]?.slice(1)));
@@ -96,7 +96,7 @@ test("a move is refused if the host, a placement rule, a hold or a pause forbids
   const request =
     (to: string, shardId = 1) =>
     () =>
-      requestMove(world.view(), { shardId, from, to, why: "" });
+      prepareReplicaMove(world.view(), { shardId, from, to, why: "" });
   const zoneOf = (hostId: string) => world.hosts.get(hostId)?.labels["zone"];
   const free = [...world.hosts.keys()].filter((hostId) => !voterHosts(world).includes(hostId));
   const crowded = free.find((hostId) => zoneOf(hostId) !== zoneOf(from) && hostId !== "h6") ?? "";
@@ -105,7 +105,7 @@ test("a move is refused if the host, a placement rule, a hold or a pause forbids
   assert.throws(request("h6"), refuses("DL_ERR_UNSAFE", /h6 is (without disk=ssd|with a label)/));
   assert.throws(request("h9"), refuses("DL_ERR_HOST_NOT_FOUND", /h9/));
   assert.throws(request(crowded, 9), refuses("DL_ERR_SHARD_NOT_FOUND", /shard 9/));
-  const away = () => requestMove(world.view(), { shardId: 1, from: crowded, to: "h6", why: "" });
+  const away = () => prepareReplicaMove(world.view(), { shardId: 1, from: crowded, to: "h6", why: "" });
   assert.throws(away, refuses("DL_ERR_INVALID_ARGUMENT", /has no replica on/));
   world.commit({ kind: "holdShard", shardId: 1, untilMs: world.nowMs + 1e9, reason: "mine", atMs: 0 });
   assert.throws(request(crowded), refuses("DL_ERR_REJECTED", /held by an operator: mine/));
@@ -121,7 +121,7 @@ test("a non-voting member moves only where a rule wants it", () => {
   const readers = (): string[] => [...(world.shards.get(1)?.membership.nonVotings.values() ?? [])];
   const [reader = ""] = readers();
   const other = reader === "h5" ? "h6" : "h5";
-  const request = (to: string) => () => requestMove(world.view(), { shardId: 1, from: reader, to, why: "" });
+  const request = (to: string) => () => prepareReplicaMove(world.view(), { shardId: 1, from: reader, to, why: "" });
   const plain = ["h1", "h2", "h3", "h4"].find((hostId) => !voterHosts(world).includes(hostId)) ?? "";
   assert.throws(request(plain), refuses("DL_ERR_UNSAFE", /no placement rule allows it/));
   assert.equal(move(world, reader, other), "");
@@ -169,7 +169,7 @@ test("the leadership goes to the named host, and balancing does not take it away
   const requests = new Map<number, number>();
   for (const shardId of world.shards.keys()) {
     if (!voterHosts(world, shardId).includes("h1")) continue;
-    const { replicaId, leads } = requestLeader(world.view(), shardId, "h1");
+    const { replicaId, leads } = validateLeaderTransfer(world.view(), shardId, "h1");
     if (!leads) requests.set(shardId, replicaId);
   }
   assert.ok(requests.size >= 4);
@@ -191,7 +191,7 @@ test("a leadership is refused where the planner would take it away again", () =>
   const request =
     (hostId: string, shardId = 2) =>
     () =>
-      requestLeader(world.view(), shardId, hostId);
+      validateLeaderTransfer(world.view(), shardId, hostId);
   const outside = voterHosts(world).find((hostId) => ["h4", "h5"].includes(hostId)) ?? "";
   assert.throws(request(outside, 1), refuses("DL_ERR_UNSAFE", /rule leader=zone=a/));
   assert.throws(request(freeHost(world, 2)), refuses("DL_ERR_INVALID_ARGUMENT", /no voter on/));
@@ -204,7 +204,9 @@ test("a leadership is refused where the planner would take it away again", () =>
   world.run(10_000);
   assert.notEqual(leaderHost(world, 2), other);
   assert.ok(
-    world.lastPlan?.notDone.some(({ waits }) => /as requested: the host is in maintenance/.test(waitsText(waits))),
+    world.lastPlan?.notDone.some(({ waits }) =>
+      /as requested: the host is in maintenance/.test(describeWaitReasons(waits)),
+    ),
   );
 });
 
@@ -212,7 +214,7 @@ test("a leadership that is requested back and forth moves without a retry each t
   const world = World.ready(3, [{}]);
   settled(world);
   for (const hostId of ["h1", "h2", "h1", "h2", "h1"]) {
-    world.requestedLeaders = new Map([[1, requestLeader(world.view(), 1, hostId).replicaId]]);
+    world.requestedLeaders = new Map([[1, validateLeaderTransfer(world.view(), 1, hostId).replicaId]]);
     world.run(3 * CONFIG.retryMs);
     assert.equal(leaderHost(world), hostId);
   }

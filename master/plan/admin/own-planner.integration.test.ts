@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { join, LONG_MS, quiet, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
-import { requestMove, rulesProblem } from "../index.js";
+import { findPlacementRulesProblem, prepareReplicaMove } from "../index.js";
 
 const OWN = { placement: ["balance=off"] };
 
@@ -30,7 +30,7 @@ test("balancing leaves such shards alone, admin requests move them, and lost mem
   assert.deepEqual(leadersOf(world), leaders);
 
   const move = (from: string, to: string): void => {
-    const { command, against } = requestMove(world.view(), { shardId: 1, from, to, why: "" });
+    const { command, against } = prepareReplicaMove(world.view(), { shardId: 1, from, to, why: "" });
     assert.equal(against, "", "balancing does not revert it");
     assert.equal(command === undefined ? "" : world.commit(command).code, "ok");
     settled(world);
@@ -46,7 +46,7 @@ test("balancing leaves such shards alone, admin requests move them, and lost mem
 });
 
 test("the rule is balance=off or balance=planner, and never both", () => {
-  const problem = (...placement: string[]) => rulesProblem({ voters: 3, nonVotings: 0, placement });
+  const problem = (...placement: string[]) => findPlacementRulesProblem({ voters: 3, nonVotings: 0, placement });
   assert.equal(problem("balance=off"), undefined);
   assert.equal(problem("balance=planner"), undefined);
   assert.match(problem("balance=planner", "balance=off") ?? "", /another rule for balance/);

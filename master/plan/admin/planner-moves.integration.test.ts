@@ -5,8 +5,8 @@ import { join, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { plan, requestLeader, requestMove } from "../index.js";
-import { waitsText } from "../wait-text.js";
+import { prepareReplicaMove, runPlanningPass, validateLeaderTransfer } from "../index.js";
+import { describeWaitReasons } from "../wait-text.js";
 
 const OWN = { placement: ["balance=planner"] };
 const COOL_MS = 120_000;
@@ -50,7 +50,7 @@ function refused(world: World, placement: World["placements"][number]): string {
     actions.filter(({ reason }) => reason.includes("by the planner")),
     [],
   );
-  return waitsText(shards.find(({ shardId }) => shardId === placement.shardId)?.waits ?? []);
+  return describeWaitReasons(shards.find(({ shardId }) => shardId === placement.shardId)?.waits ?? []);
 }
 
 test("voters, witnesses, non-voters and the leader go where the planner wants them, and then nothing happens", () => {
@@ -62,7 +62,10 @@ test("voters, witnesses, non-voters and the leader go where the planner wants th
   assert.deepEqual([hostsOf(world, 2, "witnesses"), hostsOf(world, 3, "nonVotings")], [["h4"], ["h5"]]);
   assert.equal(world.state.history.filter(({ reason }) => reason.endsWith("night (by the planner)")).length, 3);
   assert.deepEqual(world.step().actions, []);
-  assert.match(requestMove(world.view(), { shardId: 1, from: "h4", to: "h1", why: "" }).against, /may move it back/);
+  assert.match(
+    prepareReplicaMove(world.view(), { shardId: 1, from: "h4", to: "h1", why: "" }).against,
+    /may move it back/,
+  );
 });
 
 test("a strict rule holds at every step, and the number of members stays", () => {
@@ -89,7 +92,7 @@ test("nothing moves without the rule, during a hold or during a pause", () => {
   refused(world, { ...ONE_MOVE, shardId: 3 });
   world.commit({ kind: "setScheduler", paused: true, reason: "", atMs: 0 });
   world.placements = [ONE_MOVE];
-  assert.deepEqual(plan(world.view(), world.view().detector.effectiveMs, 0).actions, []);
+  assert.deepEqual(runPlanningPass(world.view(), world.view().detector.effectiveMs, 0).actions, []);
 });
 
 test("M1: no live voter moves while another is silent, and a lost one is replaced against the planner's wish", () => {
@@ -146,6 +149,6 @@ test("a planner that changes its mind gets a replica and a leader back only afte
 
 test("the planner does not take a leadership away that an operator has just requested", () => {
   const world = begun();
-  world.requestedLeaders = new Map([[1, requestLeader(world.view(), 1, "h1").replicaId]]);
+  world.requestedLeaders = new Map([[1, validateLeaderTransfer(world.view(), 1, "h1").replicaId]]);
   assert.match(refused(world, { shardId: 1, leader: "h2" }), /chosen a short time ago/);
 });

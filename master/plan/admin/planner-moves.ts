@@ -12,7 +12,7 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { HostRecord } from "../../db/index.js";
-import { startMove } from "../balance/moves.js";
+import { planReplicaMove } from "../balance/moves.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
@@ -23,7 +23,7 @@ import {
   type LeaderTransferObstacle,
   type MoveObstacle,
   NO_WAITS,
-  type Wait,
+  type WaitReason,
 } from "../waits.js";
 import type { ShardFactsWithLeader } from "./changeable.js";
 import { factsIfShardHasLeader, whyMemberCannotLead } from "./leader-move.js";
@@ -36,7 +36,7 @@ type Step = PlannedAction | { readonly blocked: BlockedPlannerModuleStep } | und
  * Returns the next steps towards the placements that the operator's custom planner module has chosen. Adds the reason
  * for each blocked step to `statuses`.
  */
-export function* followPlannerModule(
+export function* planMovesFromPlannerModule(
   ctx: PlanContext,
   statuses: Map<ShardId, ShardStatus>,
 ): SteppedComputation<PlannedAction[]> {
@@ -49,7 +49,7 @@ export function* followPlannerModule(
     if (status !== undefined && status.health !== "healthy") continue;
     const facts = factsIfShardHasLeader(ctx, shardId);
     if (facts === undefined || facts.shard.operationId !== 0 || !usesPlannerModule(facts.shard.spec)) continue;
-    const waits: Wait[] = [];
+    const waits: WaitReason[] = [];
     for (const step of stepsOf(ctx, facts, wanted)) {
       if (step === undefined) continue;
       if ("blocked" in step) {
@@ -112,7 +112,7 @@ function move(ctx: PlanContext, facts: ShardFactsWithLeader, { name, members, ho
         continue;
       }
       ctx.memory.startCooldown(["replicaLeft", shardId, oldMember.hostId]);
-      return startMove(ctx, facts, { oldMember, host, why: `move to ${host.hostId} requested: ${why}` });
+      return planReplicaMove(ctx, facts, { oldMember, host, why: `move to ${host.hostId} requested: ${why}` });
     }
   }
   return refusal;

@@ -9,7 +9,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf } from "../../../shared/types/membership.js";
-import { type Command, type HostRecord, stepTargetOf } from "../../db/index.js";
+import { type HostRecord, type MasterCommand, stepTargetOf } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchNonVoterSlots } from "../placement/non-voter-slots.js";
@@ -23,7 +23,7 @@ import type { MoveObstacle } from "../waits.js";
 import { requireChangeableShard } from "./changeable.js";
 
 /** An operator's request to move a shard's replica from one host to another. */
-export interface MoveRequest {
+export interface ReplicaMoveRequest {
   readonly shardId: ShardId;
   readonly from: HostId;
   readonly to: HostId;
@@ -31,13 +31,13 @@ export interface MoveRequest {
   readonly why: string;
 }
 
-/** A `MoveRequest` that has passed the checks. */
-export interface AcceptedMove {
+/** A `ReplicaMoveRequest` that has passed the checks. */
+export interface AcceptedReplicaMove {
   readonly replicaId: ReplicaId;
   /** The id of the open operation that is already carrying out this move; 0 if there is none. */
   readonly operationId: number;
   /** The command that opens the operation. Undefined for a repeated request, whose move is in progress or done. */
-  readonly command: Command | undefined;
+  readonly command: MasterCommand | undefined;
   /** Description of what will happen. */
   readonly lines: readonly string[];
   /**
@@ -52,7 +52,7 @@ export interface AcceptedMove {
  * `requireChangeableShard`, DL_ERR_HOST_NOT_FOUND, DL_ERR_INVALID_ARGUMENT if there is no replica to move, and
  * DL_ERR_UNSAFE if the quorum, the placement rules or the new host forbid the move.
  */
-export function requestMove(view: PlanView, moveRequest: MoveRequest): AcceptedMove {
+export function prepareReplicaMove(view: PlanView, moveRequest: ReplicaMoveRequest): AcceptedReplicaMove {
   const { shardId, from, to, why } = moveRequest;
   const repeated = repeatedMove(view, moveRequest);
   if (repeated !== undefined) return repeated;
@@ -89,7 +89,7 @@ export function requestMove(view: PlanView, moveRequest: MoveRequest): AcceptedM
 }
 
 /** Makes the request idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
-function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveRequest): AcceptedMove | undefined {
+function repeatedMove({ db }: PlanView, { shardId, from, to }: ReplicaMoveRequest): AcceptedReplicaMove | undefined {
   const shard = db.shards.get(shardId);
   const operation = db.operations.get(shard?.operationId ?? 0);
   const nothing = { command: undefined, against: "" };
@@ -181,7 +181,7 @@ interface Move {
 export function buildMoveCommand(
   { shard, membership, nonVotings }: ShardFacts,
   { oldMember, host, why, atMs }: Move,
-): Extract<Command, { readonly kind: "openOperation" }> {
+): Extract<MasterCommand, { readonly kind: "openOperation" }> {
   const { shardId, dataSets } = shard;
   const { replicaId, hostId, role } = oldMember;
   // If the target host has a non-voting member, reuse that member, because it has the data already.

@@ -2,7 +2,7 @@
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { HostRecord, MasterView, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import type { Imbalance } from "../waits.js";
+import type { HostCountImbalance } from "../waits.js";
 
 /** The counts of two hosts may always differ by this fraction of the mean count per host. */
 export const IMBALANCE_TOLERANCE_FRACTION = 0.05;
@@ -19,7 +19,7 @@ export function balanceToleranceOf({ view }: PlanContext, mean: number): number 
 }
 
 /** The number of replicas that each host will have after the open moves. */
-export function replicaCounts(
+export function projectReplicaCounts(
   ctx: PlanContext,
   hosts: readonly HostRecord[],
 ): { readonly counts: Map<HostId, number>; readonly tolerance: number } {
@@ -30,7 +30,10 @@ export function replicaCounts(
 /**
  * Returns the hosts with the highest and the lowest count, or undefined if their counts differ by at most `tolerance`.
  */
-export function findCountImbalance(counts: ReadonlyMap<HostId, number>, tolerance: number): Imbalance | undefined {
+export function findCountImbalance(
+  counts: ReadonlyMap<HostId, number>,
+  tolerance: number,
+): HostCountImbalance | undefined {
   const sorted = [...counts].map(([hostId, count]) => ({ hostId, count })).sort((a, b) => a.count - b.count);
   const [fewest, most] = [sorted[0], sorted.at(-1)];
   return fewest && most && most.count - fewest.count > tolerance ? { most, fewest } : undefined;

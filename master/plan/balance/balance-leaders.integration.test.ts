@@ -5,7 +5,7 @@ import { apart, leaders, many } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { waitsText } from "../wait-text.js";
+import { describeWaitReasons } from "../wait-text.js";
 
 /** No replica ever moves in these worlds, and the backoff after a crash never ends. */
 function ready(spec: Partial<ShardSpec> = {}): World {
@@ -26,7 +26,7 @@ function leadAllFrom(world: World, hostId: string): void {
 }
 
 function explained(world: World): string {
-  return world.lastPlan?.notDone.map(({ waits }) => waitsText(waits)).join("\n") ?? "";
+  return world.lastPlan?.notDone.map(({ waits }) => describeWaitReasons(waits)).join("\n") ?? "";
 }
 
 /** Restarts h1, and returns how many shards it leads five seconds later. */

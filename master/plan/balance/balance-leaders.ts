@@ -15,9 +15,9 @@
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
-import { findHostLeaderConcern, isPreferredLeader } from "../eligibility.js";
+import { findHostLeaderConcern, isPreferredLeaderHost } from "../eligibility.js";
 import type { PlannedAction } from "../types.js";
-import type { LeaderlessHostCause, Wait } from "../waits.js";
+import type { LeaderlessHostCause, WaitReason } from "../waits.js";
 import { findCountImbalance } from "./balance-counts.js";
 import { isCpuUneven } from "./cpu-loads.js";
 import { evenOutLeaderCounts } from "./even-leaders.js";
@@ -114,7 +114,7 @@ function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
   const { ctx, total } = round;
   for (const led of round.misplaced) {
     yield;
-    const preferred = led.targets.filter((hostId) => isPreferredLeader(ctx, led.shard.spec, hostId));
+    const preferred = led.targets.filter((hostId) => isPreferredLeaderHost(ctx, led.shard.spec, hostId));
     preferred.sort((a, b) => led.group.count(a) - led.group.count(b) || total.count(a) - total.count(b));
     round.isCutShort ||= preferred.length > 0 && !ctx.mayTransfer(led.leader.hostId);
     const to = preferred.find((hostId) => ctx.mayTransfer(led.leader.hostId) && round.canTransfer(led, hostId));
@@ -122,13 +122,13 @@ function* followRules(round: LeaderBalancingRun): SteppedComputation<void> {
   }
 }
 
-function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): Wait[] {
+function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whyStopped>): WaitReason[] {
   const { ctx, total, groups, receivers } = round;
   // Placement rules may keep a host with replicas from leading any shard. That is an imbalance too, so include such
   // hosts in the counts.
   for (const hostId of receivers) if (ctx.replicaCount(hostId) > 0) total.counts.set(hostId, total.count(hostId));
   return [total, ...(groups.size > 1 ? groups.values() : [])]
-    .flatMap(({ name, counts, tolerance, obstacles }): Wait[] => {
+    .flatMap(({ name, counts, tolerance, obstacles }): WaitReason[] => {
       const uneven = findCountImbalance(counts, tolerance);
       const causes = stop === undefined ? [...obstacles, ...(round.isCutShort ? ["limit" as const] : [])] : [stop];
       return uneven === undefined ? [] : [{ kind: "unevenLeaders", shards: name, ...uneven, obstacles: causes }];
@@ -140,7 +140,7 @@ function explainTallies(round: LeaderBalancingRun, stop: ReturnType<typeof whySt
  * Finds the running hosts that have replicas, but lead less than their share of the shards. Explains why these hosts
  * are not allowed to get more leaders.
  */
-function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): Wait[] {
+function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): WaitReason[] {
   const causeOf = (hostId: HostId): LeaderlessHostCause | undefined => {
     const concern = findHostLeaderConcern(ctx, hostId, "balance");
     if (concern === undefined) return receivers.has(hostId) ? undefined : "transfersFailed";
@@ -150,7 +150,7 @@ function explainHosts({ ctx, total, receivers }: LeaderBalancingRun): Wait[] {
   };
   return ctx.hosts
     .filter(({ hostId }) => ctx.replicaCount(hostId) > 0 && total.count(hostId) < total.mean - total.tolerance)
-    .flatMap(({ hostId }): Wait[] => {
+    .flatMap(({ hostId }): WaitReason[] => {
       const cause = causeOf(hostId);
       return cause === undefined ? [] : [{ kind: "noLeadersForHost", hostId, cause }];
     })

@@ -11,24 +11,24 @@
 import { filterInSteps, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { compareByTableOrder, type HostRecord, type ShardRecord } from "../../db/index.js";
-import { HOST_STATES } from "../../detect/index.js";
+import { HOST_STATE_TRAITS } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { compareRanks, placeReplica, sharedDomainScoreBetween, spreadCost } from "../placement/placement.js";
 import { chooseNonVoterToPromote } from "../repair/repair.js";
-import { transferWeight } from "../repair/transfer-weight.js";
+import { shardRepairWeight } from "../repair/transfer-weight.js";
 import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
-import type { BalanceObstacle } from "../waits.js";
-import { findCountImbalance, replicaCounts } from "./balance-counts.js";
+import type { ReplicaBalancePauseReason } from "../waits.js";
+import { findCountImbalance, projectReplicaCounts } from "./balance-counts.js";
 import { ReplicaBalancingRun } from "./even-replicas.js";
 import type { BlockedHotShard } from "./hot-shards.js";
 import {
-  factsIfMovable,
   hostsInService,
   mayMoveForBalance,
+  planReplicaMove,
   recentMoves,
   type ShardMoveHistory,
-  startMove,
+  shardFactsIfMovable,
 } from "./moves.js";
 
 /** The maximum number of shards that one round of balancing checks for better hosts. */
@@ -53,7 +53,7 @@ export function* balanceReplicas(
   if (hosts.length < 2 || !ctx.mayPlan) return [];
   const obstacle = whyNotCalm(ctx, isBusy);
   if (obstacle !== undefined) {
-    const { counts, tolerance } = replicaCounts(ctx, hosts);
+    const { counts, tolerance } = projectReplicaCounts(ctx, hosts);
     if (findCountImbalance(counts, tolerance) !== undefined || (view.crowded?.size ?? 0) > 0)
       memory.replicaWaits = [{ kind: "balancing", obstacle }];
     return [];
@@ -71,7 +71,7 @@ export function* balanceReplicas(
   yield* improveSpread(ctx, recent, actions);
   const round = new ReplicaBalancingRun(ctx, hosts, recent);
   actions.push(...(yield* round.evenOut()));
-  if (actions.some(({ shardId }) => transferWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
+  if (actions.some(({ shardId }) => shardRepairWeight(view, shardId) < 1)) memory.startCooldown(["smallMoves"]);
   if (actions.length === 0) memory.replicaWaits = round.explain();
   return actions;
 }
@@ -81,7 +81,7 @@ export function* balanceReplicas(
  * missing, because the host's return would undo the moves. That wait ends when the host counts as down. From then on,
  * the host's replicas either get replaced or cannot be replaced.
  */
-function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefined {
+function whyNotCalm(ctx: PlanContext, isBusy: boolean): ReplicaBalancePauseReason | undefined {
   if (isBusy) return { kind: "repairs" };
   if (ctx.view.wallClockMs >= ctx.view.balanceUntilMs) return { kind: "window" };
   if (ctx.view.detector.mode !== "normal") return { kind: "hostsMissing" };
@@ -90,7 +90,8 @@ function whyNotCalm(ctx: PlanContext, isBusy: boolean): BalanceObstacle | undefi
     if (host.removed || (ctx.view.db.placedCounts.get(host.hostId) ?? 0) === 0) continue;
     const { state = "Unknown", longSilent = false } = ctx.host(host.hostId) ?? {};
     const isGivenUp = (state === "Down" || longSilent) && !ctx.restraints.some(({ kind }) => kind === "zoneDown");
-    if (!HOST_STATES[state].allowsBalancing && !isGivenUp) return { kind: "hostAway", hostId: host.hostId, state };
+    if (!HOST_STATE_TRAITS[state].allowsBalancing && !isGivenUp)
+      return { kind: "hostAway", hostId: host.hostId, state };
   }
   const { calmMs } = ctx.view.config;
   return ctx.memory.cluster.hasLasted("calm", calmMs) ? undefined : { kind: "notCalm", calmMs };
@@ -106,7 +107,7 @@ function* improveSpread(
     yield;
     const shard = recent.get(shardId)?.isCooling === true ? undefined : ctx.view.db.shards.get(shardId);
     if (shard === undefined) continue;
-    const facts = factsIfMovable(ctx, shard);
+    const facts = shardFactsIfMovable(ctx, shard);
     const action = facts === undefined ? undefined : betterPlace(ctx, facts);
     if (action !== undefined) actions.push(action);
   }
@@ -173,7 +174,11 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
         !ctx.mayMove(oldMember.hostId, to)
       )
         continue;
-      return startMove(ctx, facts, { oldMember, host, why: `better spread or fit with the placement rules on ${to}` });
+      return planReplicaMove(ctx, facts, {
+        oldMember,
+        host,
+        why: `better spread or fit with the placement rules on ${to}`,
+      });
     }
   }
   return undefined;
@@ -191,9 +196,9 @@ function moveFollowerOfHotShard(
   const moved = recentMoves(ctx).get(stuck.shard.shardId);
   // The load changes only after a move has finished and the new host leads the shard, so the next move waits.
   if (moved?.isCooling === true || ctx.memory.isCooling(["hotFollowerMoved"])) return [];
-  const facts = factsIfMovable(ctx, stuck.shard);
+  const facts = shardFactsIfMovable(ctx, stuck.shard);
   if (facts === undefined) return [];
-  const { tolerance } = replicaCounts(ctx, hosts);
+  const { tolerance } = projectReplicaCounts(ctx, hosts);
   const followers = facts.voters.filter((m) => m.replicaId !== facts.leader?.info.replicaId);
   followers.sort((a, b) => ctx.weightOf(b.hostId) - ctx.weightOf(a.hostId));
   for (const hostId of stuck.coolerHosts) {
@@ -204,7 +209,9 @@ function moveFollowerOfHotShard(
       if (gap > tolerance || !ctx.mayMove(oldMember.hostId, hostId) || !mayMoveForBalance(ctx, facts, oldMember, to))
         continue;
       ctx.memory.startCooldown(["hotFollowerMoved"]);
-      return [startMove(ctx, facts, { oldMember, host: to, why: `the shard is hot, and ${hostId} is less busy` })];
+      return [
+        planReplicaMove(ctx, facts, { oldMember, host: to, why: `the shard is hot, and ${hostId} is less busy` }),
+      ];
     }
   }
   return [];

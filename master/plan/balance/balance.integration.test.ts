@@ -14,7 +14,7 @@ import {
 } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { waitsText } from "../wait-text.js";
+import { describeWaitReasons } from "../wait-text.js";
 
 test("new hosts get their share: no unnecessary move, no shard twice, then ten rounds without a move", () => {
   const world = World.ready(3, many(30));
@@ -72,13 +72,13 @@ test("nothing is moved for balance while a host is missing, or shortly after; th
   world.run(30_000);
   assert.equal(moves(world) + world.state.operations.size, 0);
   assert.match(
-    world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join() ?? "",
+    world.lastPlan?.notDone.map((r) => describeWaitReasons(r.waits)).join() ?? "",
     /balancing waits: host h4 is Disconnected/,
   );
   world.host(4).linked = true;
   world.run(CONFIG.calmMs / 2);
   assert.equal(world.state.operations.size, 0);
-  assert.match(world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join() ?? "", /balancing waits/);
+  assert.match(world.lastPlan?.notDone.map((r) => describeWaitReasons(r.waits)).join() ?? "", /balancing waits/);
   assert.ok(world.runUntil(() => apart(counts(world)) <= 2, LONG_MS));
   quiet(world);
 });
@@ -173,7 +173,7 @@ test("outside of its time window balancing stops, and says so; repairs continue"
   join(world, 4);
   world.run(CONFIG.calmMs + LONG_MS);
   assert.equal(moves(world), 0);
-  assert.ok(world.step().notDone.some((r) => waitsText(r.waits) === "balancing waits for its window"));
+  assert.ok(world.step().notDone.some((r) => describeWaitReasons(r.waits) === "balancing waits for its window"));
   world.balanceUntilMs = world.nowMs + 2 * LONG_MS;
   assert.ok(world.runUntil(() => apart(counts(world)) <= 2, LONG_MS));
   assert.ok(moves(world) > 0);

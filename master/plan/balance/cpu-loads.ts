@@ -9,7 +9,7 @@ import type { ShardLeadership } from "./leader-tally.js";
 /** The load of two hosts counts as uneven if their CPU use differs by at least this much. */
 const CPU_GAP_PERCENT = 30;
 /** A shard counts as hot if its CPU use is at least this percentage. */
-export const HOT_PERCENT = 5;
+export const HOT_SHARD_CPU_PERCENT = 5;
 /** A shard counts as idle if its CPU use is below this percentage. */
 const IDLE_PERCENT = 0.5;
 /**
@@ -25,7 +25,7 @@ export function isCpuUneven({ view }: PlanContext, hostIds: readonly HostId[]): 
 }
 
 /** The estimated CPU use of shards and hosts during one round of leader balancing. */
-export class CpuLoads {
+export class CpuLoadEstimates {
   readonly #ctx: PlanContext;
   readonly #receivers: ReadonlySet<HostId>;
   readonly #added = new Map<HostId, number>();
@@ -79,7 +79,7 @@ export class CpuLoads {
     const percent = this.percentOf(led);
     const [here, there] = [this.#expected(hostId), this.#expected(to) + percent];
     if (percent < IDLE_PERCENT || there <= here) return false;
-    if (percent >= HOT_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
+    if (percent >= HOT_SHARD_CPU_PERCENT && there - (here - percent) >= CPU_GAP_PERCENT) return true;
     // The target may be a slower machine, on which the shard would cost more than estimated. So after a hot shard has
     // moved away from a host, that host takes no load from a less busy host during a cooldown. The cooldown is renewed
     // for as long as balancing keeps trying to give the host such load.

@@ -13,7 +13,7 @@
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { LeaderBalancingRun } from "./leader-round.js";
-import type { LeaderTally, ShardLeadership } from "./leader-tally.js";
+import type { LeaderCountsByHost, ShardLeadership } from "./leader-tally.js";
 
 /**
  * Limits the search steps in a balancing round, so that searching costs at most a few times as much as counting the
@@ -29,7 +29,7 @@ type Chain = readonly { readonly led: ShardLeadership; readonly to: HostId }[];
 interface OpenEnd {
   readonly chain: Chain;
   readonly hostId: HostId;
-  readonly tally: LeaderTally;
+  readonly tally: LeaderCountsByHost;
   /**
    * If the receiving host's leader count is below this value, that host may keep the leadership, and need not pass on
    * another leadership.
@@ -42,7 +42,7 @@ interface OpenEnd {
  */
 export function* evenOutLeaderCounts(
   round: LeaderBalancingRun,
-  tally: LeaderTally,
+  tally: LeaderCountsByHost,
   lengthMax: number,
 ): SteppedComputation<void> {
   const stepsMax = SEARCH_STEPS_MAX.base + SEARCH_STEPS_MAX.perShard * round.ctx.view.db.shards.size;
@@ -68,14 +68,14 @@ export function* evenOutLeaderCounts(
  */
 class ChainSearch {
   readonly #round: LeaderBalancingRun;
-  readonly #tally: LeaderTally;
+  readonly #tally: LeaderCountsByHost;
   readonly #start: HostId;
   readonly #queue: OpenEnd[];
   /**
    * The visited set of the search. For each tally and host, it holds the highest `keepsBelow` among the chains that
    * have reached the host.
    */
-  readonly #reached = new Map<LeaderTally, Map<HostId, number>>();
+  readonly #reached = new Map<LeaderCountsByHost, Map<HostId, number>>();
   /**
    * A chain can span several groups of shards, such as keyspaces. A keeper is a host at which a chain has ended within
    * one group: the host keeps the leadership that it receives, instead of passing on another leadership.
@@ -85,7 +85,7 @@ class ChainSearch {
   readonly #givers = new Set<HostId>();
   #lowestKeeperTotal = Number.POSITIVE_INFINITY;
 
-  constructor(round: LeaderBalancingRun, tally: LeaderTally, start: HostId) {
+  constructor(round: LeaderBalancingRun, tally: LeaderCountsByHost, start: HostId) {
     this.#round = round;
     this.#tally = tally;
     this.#start = start;

@@ -12,12 +12,12 @@ import { findRetiringSplit, type HostRecord, type ShardRecord, stepTargetOf } fr
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import { compareRanks, spreadCost } from "../placement/placement.js";
-import { DISK } from "../placement/resources.js";
+import { DISK_RESOURCE } from "../placement/resources.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
-import type { ReplicaBalanceObstacle, Wait } from "../waits.js";
-import { createBalanceGroupNamer, findCountImbalance, replicaCounts } from "./balance-counts.js";
-import { factsIfMovable, mayMoveForBalance, type ShardMoveHistory, startMove } from "./moves.js";
+import type { ReplicaBalanceObstacle, WaitReason } from "../waits.js";
+import { createBalanceGroupNamer, findCountImbalance, projectReplicaCounts } from "./balance-counts.js";
+import { mayMoveForBalance, planReplicaMove, type ShardMoveHistory, shardFactsIfMovable } from "./moves.js";
 
 /**
  * The search for one move tries at most `TARGETS_MAX` target hosts of each class (same labels, same zone, all others),
@@ -60,7 +60,7 @@ export class ReplicaBalancingRun {
     this.#ctx = ctx;
     this.#hosts = hosts;
     this.#recent = recent;
-    ({ counts: this.#counts, tolerance: this.#tolerance } = replicaCounts(ctx, hosts));
+    ({ counts: this.#counts, tolerance: this.#tolerance } = projectReplicaCounts(ctx, hosts));
   }
 
   *evenOut(): SteppedComputation<PlannedAction[]> {
@@ -71,7 +71,7 @@ export class ReplicaBalancingRun {
     const sources = [...this.#hosts].sort(byCount);
     // Exclude hosts whose disk is fairly full. Such a host may have few replicas because some were moved off its full
     // disk, and balancing must not move them back.
-    const targets = sources.filter(({ hostId }) => !this.#ctx.capacity.isAbove(hostId, DISK, "balance"));
+    const targets = sources.filter(({ hostId }) => !this.#ctx.capacity.isAbove(hostId, DISK_RESOURCE, "balance"));
     for (let from = sources.at(-1); from !== undefined; from = sources.at(-1)) {
       const action = yield* this.#moveFrom(from, this.#chooseTargets(from, targets, labelsOf));
       if (action === undefined) sources.pop();
@@ -85,7 +85,7 @@ export class ReplicaBalancingRun {
    * Explains the largest difference in replica counts within each zone. If every zone is even, explains the largest
    * difference among all hosts instead.
    */
-  explain(): Wait[] {
+  explain(): WaitReason[] {
     const zones = [...new Set(this.#hosts.map(zoneOf))].map((zone) =>
       this.#hosts.filter((host) => zoneOf(host) === zone),
     );
@@ -93,7 +93,7 @@ export class ReplicaBalancingRun {
     return inZones.length > 0 ? inZones.slice(0, EXPLAINED_MAX) : this.#explainAmong(this.#hosts);
   }
 
-  #explainAmong(hosts: readonly HostRecord[]): Wait[] {
+  #explainAmong(hosts: readonly HostRecord[]): WaitReason[] {
     const uneven = findCountImbalance(new Map(hosts.map((host) => [host.hostId, this.#count(host)])), this.#tolerance);
     const [from, to] = [uneven?.most, uneven?.fewest].map((end) => hosts.find(({ hostId }) => hostId === end?.hostId));
     if (uneven === undefined || from === undefined || to === undefined) return [];
@@ -193,7 +193,7 @@ export class ReplicaBalancingRun {
     if (ctx.heldBack(shard) !== undefined) return "heldBack";
     const moved = this.#recent.get(shardId);
     if (moved?.isCooling === true || moved?.from.has(to.hostId) === true) return "movedRecently";
-    const facts = factsIfMovable(ctx, shard);
+    const facts = shardFactsIfMovable(ctx, shard);
     if (facts === undefined) return "changing";
     const oldMember = facts.members.find(({ hostId, role }) => hostId === from.hostId && role !== "witness");
     if (oldMember !== undefined && mayMoveForBalance(ctx, facts, oldMember, to)) return { facts, oldMember };
@@ -207,7 +207,7 @@ export class ReplicaBalancingRun {
     here.set(group, here.get(group)?.filter((other) => other !== shardId) ?? []);
     there.set(group, [...(there.get(group) ?? []), shardId]);
     this.#counts.set(from, (this.#counts.get(from) ?? 0) - 1).set(to.hostId, this.#count(to) + 1);
-    return startMove(this.#ctx, facts, { oldMember, host: to, why: "fewer replicas there" });
+    return planReplicaMove(this.#ctx, facts, { oldMember, host: to, why: "fewer replicas there" });
   }
 
   #groupsOn(hostId: HostId): Map<string, ShardId[]> {

@@ -8,14 +8,14 @@
  * - Shards move only if the difference in CPU use has lasted for `calmMs`, and not again for `calmMs` after that.
  * - A shard moves only if its load is clearly smaller than the difference. So the hosts are closer together afterwards,
  *   and moving it back would not help.
- * - Evening out the numbers of leaders does not bring the load back (`CpuLoads.wouldUndoRelief`).
+ * - Evening out the numbers of leaders does not bring the load back (`CpuLoadEstimates.wouldUndoRelief`).
  */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { ShardRecord } from "../../db/index.js";
-import { isPreferredLeader } from "../eligibility.js";
+import { isPreferredLeaderHost } from "../eligibility.js";
 import { balanceToleranceOf } from "./balance-counts.js";
-import { HOT_PERCENT, shardRequestRate } from "./cpu-loads.js";
+import { HOT_SHARD_CPU_PERCENT, shardRequestRate } from "./cpu-loads.js";
 import type { LeaderBalancingRun } from "./leader-round.js";
 import type { ShardLeadership } from "./leader-tally.js";
 
@@ -47,7 +47,7 @@ export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<
   const hot: ShardLeadership[] = [];
   for (const hostId of total.counts.keys()) {
     yield;
-    hot.push(...total.shardsOf(hostId).filter((led) => cpu.percentOf(led) >= HOT_PERCENT));
+    hot.push(...total.shardsOf(hostId).filter((led) => cpu.percentOf(led) >= HOT_SHARD_CPU_PERCENT));
   }
   let stuck: BlockedHotShard | undefined;
   for (const led of hot.sort((a, b) => cpu.percentOf(b) - cpu.percentOf(a))) {
@@ -56,7 +56,7 @@ export function* relieveHotHosts(round: LeaderBalancingRun): SteppedComputation<
     if (ctx.heldBack(shard) !== undefined || ctx.isLeaderChosen(leader)) continue;
     if (ctx.memory.isCooling(["hotShardMoved", shard.shardId, leader.info.replicaId])) continue;
     const keepsRule = (hostId: HostId): boolean =>
-      isPreferredLeader(ctx, shard.spec, hostId) || !isPreferredLeader(ctx, shard.spec, leader.hostId);
+      isPreferredLeaderHost(ctx, shard.spec, hostId) || !isPreferredLeaderHost(ctx, shard.spec, leader.hostId);
     const coolerHosts = cpu.coolerHosts(led).filter(keepsRule);
     const targets = coolerHosts.filter((hostId) => led.targets.includes(hostId));
     if (targets.length === 0 && coolerHosts.length > 0) stuck ??= { shard, coolerHosts };

@@ -8,7 +8,7 @@ import type { HostId } from "../../../shared/types/ids.js";
 import { findRetiringSplit, type ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { findMemberLeaderConcern, isPreferredLeader } from "../eligibility.js";
+import { findMemberLeaderConcern, isPreferredLeaderHost } from "../eligibility.js";
 import { buildRetriedRequest } from "../housekeeping.js";
 import type { LeaderTransfer } from "../memory.js";
 import { isLeaderStalled } from "../repair/stalled.js";
@@ -16,8 +16,8 @@ import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
 import type { LeaderBalanceObstacle } from "../waits.js";
 import { createBalanceGroupNamer } from "./balance-counts.js";
-import { CpuLoads } from "./cpu-loads.js";
-import { LeaderTally, type ShardLeadership } from "./leader-tally.js";
+import { CpuLoadEstimates } from "./cpu-loads.js";
+import { LeaderCountsByHost, type ShardLeadership } from "./leader-tally.js";
 
 /**
  * A log is slow if one write takes at least this long, which is half of the default election timeout. An election needs
@@ -28,11 +28,11 @@ const SLOW_LOG_MS = 250;
 /** One round of leader balancing, with its leader counts and the transfers that it has requested. */
 export class LeaderBalancingRun {
   readonly ctx: PlanContext;
-  readonly total = new LeaderTally("all shards");
-  readonly groups = new Map<string, LeaderTally>();
+  readonly total = new LeaderCountsByHost("all shards");
+  readonly groups = new Map<string, LeaderCountsByHost>();
   /** The shards whose leader is on a host that does not match the shard's `leader` placement rule. */
   readonly misplaced: ShardLeadership[] = [];
-  readonly cpu: CpuLoads;
+  readonly cpu: CpuLoadEstimates;
   readonly actions: PlannedAction[] = [];
   readonly transfers: LeaderTransfer[] = [];
   /** True once a limit on transfers or on search steps has been reached, so that the next round must continue. */
@@ -46,7 +46,7 @@ export class LeaderBalancingRun {
   constructor(ctx: PlanContext, receivers: ReadonlySet<HostId>) {
     this.ctx = ctx;
     this.receivers = receivers;
-    this.cpu = new CpuLoads(ctx, receivers);
+    this.cpu = new CpuLoadEstimates(ctx, receivers);
   }
 
   /**
@@ -69,10 +69,10 @@ export class LeaderBalancingRun {
 
   #add(shard: ShardRecord, leader: LeaderClaim, groupName: string): void {
     const { ctx } = this;
-    const group = this.groups.get(groupName) ?? new LeaderTally(groupName);
+    const group = this.groups.get(groupName) ?? new LeaderCountsByHost(groupName);
     this.groups.set(groupName, group);
     const voters = ctx.heldBack(shard)?.kind === "balanceRule" ? [] : [...(shard.confirmed?.voters.values() ?? [])];
-    const isPreferred = (hostId: HostId): boolean => isPreferredLeader(ctx, shard.spec, hostId);
+    const isPreferred = (hostId: HostId): boolean => isPreferredLeaderHost(ctx, shard.spec, hostId);
     const isMisplaced = !isPreferred(leader.hostId);
     const targets = voters.filter(
       (hostId) => hostId !== leader.hostId && this.receivers.has(hostId) && (isMisplaced || isPreferred(hostId)),
@@ -124,7 +124,7 @@ export class LeaderBalancingRun {
    * least load.
    */
   chooseShard(
-    tally: LeaderTally,
+    tally: LeaderCountsByHost,
     from: HostId,
     to: HostId,
     accepts: (led: ShardLeadership) => boolean,

@@ -10,7 +10,7 @@ export interface ShardLeadership {
   readonly shard: ShardRecord;
   /** The leader at the beginning of the round. */
   readonly leader: LeaderClaim;
-  readonly group: LeaderTally;
+  readonly group: LeaderCountsByHost;
   /**
    * The hosts to which the leadership could move. Each of them runs another voter of the shard, and may get leaders. A
    * host is left out if the move would break the shard's `leader` placement rule.
@@ -20,7 +20,7 @@ export interface ShardLeadership {
 }
 
 /** The number of leaders on each host, for all shards or for one balancing group. */
-export class LeaderTally {
+export class LeaderCountsByHost {
   readonly name: string;
   /** The number of leaders on each host. It has an entry for every host that leads one of the shards, or could. */
   readonly counts = new Map<HostId, number>();

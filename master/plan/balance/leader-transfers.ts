@@ -9,17 +9,17 @@ import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import {
   findMemberLeaderConcern,
-  isPreferredLeader,
+  isPreferredLeaderHost,
   LAST_CHOICE_PENALTY,
   leaderCandidatePenalty,
 } from "../eligibility.js";
 import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
-import type { StepTransferReason } from "../memory.js";
+import type { StepLeaderTransferReason } from "../memory.js";
 import { compareRanks } from "../placement/placement.js";
 import { type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
-import type { Wait } from "../waits.js";
+import type { WaitReason } from "../waits.js";
 import { isHostFaster } from "./slow-hosts.js";
 
 /**
@@ -64,7 +64,7 @@ export function transferLeader(
   const { leader, shard } = facts;
   if (leader === undefined) return NO_HOUSEKEEPING;
   const { hostId } = leader;
-  const waitingFor = (wait: Wait): HousekeepingResult => ({ actions: [], doing: [], waiting: [wait] });
+  const waitingFor = (wait: WaitReason): HousekeepingResult => ({ actions: [], doing: [], waiting: [wait] });
   const target = chooseNextLeader(ctx, facts, (to) => to !== hostId && fits(to));
   if (target === undefined) return waitingFor({ kind: "noNextLeader", reason: why });
   if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor({ kind: "transferLimit", reason: why });
@@ -77,7 +77,7 @@ export function transferLeader(
 }
 
 /** True if a voter on another host could take over the leadership. Only hosts that `fits` accepts are considered. */
-export function hasNextLeader(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
+export function hasLeaderCandidate(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
   return chooseNextLeader(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
 }
 
@@ -85,10 +85,10 @@ export function hasNextLeader(ctx: PlanContext, facts: ShardFacts, fits: (hostId
  * True while a step should still wait for the leadership to move. The step continues after a timeout, because a
  * transfer that never succeeds must not block it.
  */
-export function mayAwaitTransfer(
+export function shouldAwaitLeaderTransfer(
   ctx: PlanContext,
   { shard, leader }: ShardFacts,
-  purpose: StepTransferReason,
+  purpose: StepLeaderTransferReason,
 ): boolean {
   const epoch = purpose === "diverged" ? leader?.info.replicaId : shard.operationId;
   return !ctx.memory.shard(shard.shardId).hasLasted(purpose, TRANSFER_RETRIES * ctx.view.config.retryMs, epoch);
@@ -111,7 +111,7 @@ function chooseNextLeader(
     const handicap = leaderCandidatePenalty(ctx, facts, m, "evacuate");
     // A voter that is only a last choice (eligibility.ts) would refuse the leadership or lose it again. So it is not
     // preferred even if it matches the shard's `leader` placement rule.
-    const followsRule = isPreferredLeader(ctx, spec, m.hostId) && handicap < LAST_CHOICE_PENALTY;
+    const followsRule = isPreferredLeaderHost(ctx, spec, m.hostId) && handicap < LAST_CHOICE_PENALTY;
     return [Number(!followsRule), handicap, ctx.leaderCount(m.hostId)];
   };
   const chosen = able.find((m) => ctx.memory.member(shardId, m.replicaId).wasRunning("nextLeader"));

@@ -62,7 +62,7 @@ export function recentMoves(ctx: PlanContext): ReadonlyMap<ShardId, ShardMoveHis
 /**
  * Returns the shard's facts if the shard may be moved: it is healthy and has no open operation. Otherwise undefined.
  */
-export function factsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
+export function shardFactsIfMovable(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   if (shard.confirmed === undefined || shard.tombstone || ctx.isChanging(shard.shardId)) return undefined;
   if (ctx.heldBack(shard) !== undefined) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
@@ -81,7 +81,7 @@ interface Move {
 }
 
 /** Opens the move, and counts it for the later decisions of this pass. */
-export function startMove(ctx: PlanContext, facts: ShardFacts, { oldMember, host, why }: Move): PlannedAction {
+export function planReplicaMove(ctx: PlanContext, facts: ShardFacts, { oldMember, host, why }: Move): PlannedAction {
   const command = buildMoveCommand(facts, { oldMember, host, why, atMs: ctx.view.wallClockMs });
   ctx.noteNewMove(oldMember.hostId, host.hostId, command.shardId);
   ctx.noteSteps({ shardId: command.shardId, kind: command.operation, steps: command.steps });

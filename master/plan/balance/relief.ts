@@ -11,16 +11,16 @@ import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { currentAndPlannedHostsOf, type HostRecord, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { RESOURCES, type Resource } from "../placement/resources.js";
+import { HOST_RESOURCES, type HostResource } from "../placement/resources.js";
 import type { PlannedAction } from "../types.js";
-import type { ReliefObstacle } from "../waits.js";
+import type { FullHostReliefObstacle } from "../waits.js";
 import {
-  factsIfMovable,
   hostsInService,
   mayMoveMemberTo,
+  planReplicaMove,
   recentMoves,
   type ShardMoveHistory,
-  startMove,
+  shardFactsIfMovable,
 } from "./moves.js";
 
 /** Only this many hosts are tried as targets, starting with those that have the most free space. */
@@ -32,7 +32,7 @@ const OBSTACLES_MAX = 3;
 export interface FullHostReliefPlan {
   readonly actions: PlannedAction[];
   /** The nearly full hosts whose relief is blocked, each with the reasons why no replica can move away. */
-  readonly unrelieved: Map<HostId, readonly ReliefObstacle[]>;
+  readonly unrelieved: Map<HostId, readonly FullHostReliefObstacle[]>;
 }
 
 /**
@@ -45,7 +45,7 @@ export function* moveReplicasOffFullHosts(
 ): SteppedComputation<FullHostReliefPlan> {
   const relief: FullHostReliefPlan = { actions: [], unrelieved: new Map() };
   for (const { hostId } of ctx.hosts) {
-    for (const resource of RESOURCES) {
+    for (const resource of HOST_RESOURCES) {
       if (!ctx.capacity.isAbove(hostId, resource, "relief")) continue;
       if (ctx.steadyDataSet(hostId) === undefined || isPassing(ctx, hostId, resource)) continue;
       const why = whyNotNow(ctx, areRepairsQueued) ?? (yield* unload(ctx, hostId, resource, relief.actions));
@@ -60,7 +60,7 @@ export function* moveReplicasOffFullHosts(
  * snapshots briefly need more space than they keep. A host that already reports a full disk or heap cannot wait for
  * that work to finish.
  */
-function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolean {
+function isPassing(ctx: PlanContext, hostId: HostId, resource: HostResource): boolean {
   if (ctx.fullHosts.has(hostId)) return false;
   if (ctx.capacity.comingBytes(hostId, resource) > 0) return true;
   return !ctx.memory.host(hostId).hasLasted(`${resource.name}Short`, ctx.view.config.timing.suspectMs);
@@ -69,7 +69,7 @@ function isPassing(ctx: PlanContext, hostId: HostId, resource: Resource): boolea
 function whyNotNow(
   { mayPlan, restraints, view }: PlanContext,
   areRepairsQueued: boolean,
-): ReliefObstacle[] | undefined {
+): FullHostReliefObstacle[] | undefined {
   if (!mayPlan || view.detector.mode !== "normal")
     return restraints.map((restraint) => ({ kind: "restrained", restraint }));
   if (view.wallClockMs >= view.balanceUntilMs) return [{ kind: "window" }];
@@ -80,9 +80,9 @@ function whyNotNow(
 function* unload(
   ctx: PlanContext,
   from: HostId,
-  resource: Resource,
+  resource: HostResource,
   actions: PlannedAction[],
-): SteppedComputation<ReliefObstacle[]> {
+): SteppedComputation<FullHostReliefObstacle[]> {
   const { capacity } = ctx;
   const targets = hostsInService(ctx).filter(({ hostId }) => !capacity.isAbove(hostId, resource, "balance"));
   if (targets.length === 0) return [{ kind: "noPlace" }];
@@ -96,7 +96,7 @@ function* unload(
     }))
     .sort((a, b) => b.bytes - a.bytes || a.shardId - b.shardId);
   let freedBytes = held.reduce((sum, one) => sum + (one.leaves ? one.bytes : 0), 0);
-  const obstacles = new Map<string, ReliefObstacle>();
+  const obstacles = new Map<string, FullHostReliefObstacle>();
   for (const { shardId, bytes } of held.filter((one) => one.bytes > 0 && !one.leaves)) {
     yield;
     if (!capacity.isAbove(from, resource, "relief", freedBytes)) break;
@@ -126,7 +126,7 @@ function leaves({ view: { db } }: PlanContext, hostId: HostId, shardId: ShardId)
 interface Unloading {
   readonly ctx: PlanContext;
   readonly from: HostId;
-  readonly resource: Resource;
+  readonly resource: HostResource;
   readonly targets: readonly HostRecord[];
   readonly recent: ReadonlyMap<ShardId, ShardMoveHistory>;
 }
@@ -135,18 +135,18 @@ interface Unloading {
 function moveAway(
   { ctx, from, resource, targets, recent }: Unloading,
   shardId: ShardId,
-): PlannedAction | { readonly obstacle: ReliefObstacle } {
+): PlannedAction | { readonly obstacle: FullHostReliefObstacle } {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard === undefined) return { obstacle: { kind: "unknownShard" } };
   const by = ctx.heldBack(shard);
   if (by !== undefined) return { obstacle: { kind: "heldBack", by } };
   if (recent.get(shardId)?.isCooling === true) return { obstacle: { kind: "movedLately" } };
-  const facts = factsIfMovable(ctx, shard);
+  const facts = shardFactsIfMovable(ctx, shard);
   const oldMember = facts?.members.find(({ hostId, role }) => hostId === from && role !== "witness");
   if (facts === undefined || oldMember === undefined) return { obstacle: { kind: "notSettled" } };
   const free = targets.filter(({ hostId }) => ctx.mayMove(from, hostId));
   if (free.length === 0) return { obstacle: { kind: "moveLimit" } };
   const host = free.find((to) => mayMoveMemberTo(ctx, facts, oldMember, to));
   if (host === undefined) return { obstacle: { kind: "noPlace" } };
-  return startMove(ctx, facts, { oldMember, host, why: `its ${resource.name} is nearly full` });
+  return planReplicaMove(ctx, facts, { oldMember, host, why: `its ${resource.name} is nearly full` });
 }

@@ -13,7 +13,7 @@ export interface RetiredShardCounts {
 }
 
 /** Counts each host's replicas and leaders of retired shards, which a split has replaced by two new shards. */
-export function retiredCounts(db: MasterView, current: CurrentReports): RetiredShardCounts {
+export function countRetiredShardsByHost(db: MasterView, current: CurrentReports): RetiredShardCounts {
   const [replicas, leaders] = [new Map<HostId, number>(), new Map<HostId, number>()];
   for (const { shardId } of db.splits.values()) {
     const shard = db.shards.get(shardId);

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { World } from "../../../test/sim/planner/planner-world.js";
 import { explainSlowHosts } from "../index.js";
-import { waitsText } from "../wait-text.js";
+import { describeWaitReasons } from "../wait-text.js";
 
 const LONG_MS = 240_000;
 const SHARDS = 24;
@@ -39,7 +39,7 @@ function led(world: World): Map<string, number> {
 }
 
 function reported(world: World): string {
-  return world.lastPlan?.notDone.map((r) => waitsText(r.waits)).join("; ") ?? "";
+  return world.lastPlan?.notDone.map((r) => describeWaitReasons(r.waits)).join("; ") ?? "";
 }
 
 test("leaders leave a host that is slow for long, replicas stay; after its recovery leaders return", () => {

@@ -11,7 +11,7 @@
 import type { HostLoad } from "../../../shared/types/control.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { CurrentReports, HostView } from "../../detect/index.js";
-import type { PassMemory } from "../memory.js";
+import type { PlanMemoryBuilder } from "../memory.js";
 import type { PlanView } from "../types.js";
 
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
@@ -36,7 +36,7 @@ const FACTOR = 4;
  */
 const SHARE = 3;
 
-/** The result of `slowHosts`: the hosts whose leaders should move away. */
+/** The result of `findSlowHosts`: the hosts whose leaders should move away. */
 export interface SlowHosts {
   /** Slow hosts, with the reason. */
   readonly hosts: ReadonlyMap<HostId, string>;
@@ -49,11 +49,11 @@ interface Pass {
   readonly view: PlanView;
   readonly current: CurrentReports;
   host(hostId: HostId): HostView | undefined;
-  readonly memory: PassMemory;
+  readonly memory: PlanMemoryBuilder;
 }
 
 /** Determines the hosts whose log writes or event loop have been much slower than those of the other hosts. */
-export function slowHosts(ctx: Pass): SlowHosts {
+export function findSlowHosts(ctx: Pass): SlowHosts {
   const loads = new Map<HostId, HostLoad>();
   for (const { hostId, load } of ctx.current.all()) if (ctx.host(hostId)?.state === "Up") loads.set(hostId, load);
   const middles = PACES.map((pace) => ({

@@ -6,10 +6,10 @@ import { join, many, moves } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { shardFindings } from "../../views/shard-views.js";
-import { capacityNotes, forecastDrain, requestMove } from "../index.js";
+import { collectShardWarnings } from "../../views/shard-views.js";
+import { capacityNotes, forecastDrain, prepareReplicaMove } from "../index.js";
 import { HostCapacity } from "./capacity.js";
-import { DISK, type ResourceName } from "./resources.js";
+import { DISK_RESOURCE, type HostResourceName } from "./resources.js";
 
 const MB = 1_000_000;
 const LIMIT = 10_000 * MB;
@@ -19,9 +19,14 @@ class Sized {
   readonly world: World;
   /** The share that others use, by host. */
   readonly others = new Map<string, number>();
-  readonly #name: ResourceName;
+  readonly #name: HostResourceName;
 
-  constructor(name: ResourceName, hosts: number, specs: readonly Partial<ShardSpec>[], zoneOf?: (i: number) => string) {
+  constructor(
+    name: HostResourceName,
+    hosts: number,
+    specs: readonly Partial<ShardSpec>[],
+    zoneOf?: (i: number) => string,
+  ) {
     this.#name = name;
     this.world = World.ready(hosts, specs, zoneOf && ((i) => ({ zone: zoneOf(i) })), { ...CONFIG, calmMs: 1e9 });
     for (const shard of this.world.shards.values()) {
@@ -91,13 +96,13 @@ for (const name of ["disk", "heap"] as const) {
     for (const host of s.world.hosts.values()) host.version = "0.6.0";
     s.fill(full, hostId);
     assert.match(
-      shardFindings(s.leading).shardNotes.join(),
+      collectShardWarnings(s.leading).shardNotes.join(),
       new RegExp(`shard \\d+ refuses writes: the ${name} of .*${hostId}`),
     );
     s.run(3 * TIMING.zombieHoldMs);
     assert.ok(s.shareOf(hostId) <= relief && s.shareOf(hostId) > relief - 0.06, `${s.shareOf(hostId)}`);
     assert.equal(moves(s.world), before - replicas.size);
-    assert.equal(shardFindings(s.leading).shardsRefusingWrites, 0);
+    assert.equal(collectShardWarnings(s.leading).shardsRefusingWrites, 0);
   });
 }
 
@@ -134,7 +139,7 @@ test("a transfer in progress still counts while its shard elects a leader", () =
   const comingBytes = (): number => {
     const capacity = new HostCapacity(s.leading.view.reports);
     capacity.countSnapshotTransfer("h4", 1);
-    return capacity.comingBytes("h4", DISK);
+    return capacity.comingBytes("h4", DISK_RESOURCE);
   };
   assert.equal(comingBytes(), LIMIT / 10);
   // With one voter left, the leader steps down.
@@ -166,7 +171,7 @@ test("a disk that is above the mark for a moment, or for the peak of a transfer,
   s.run(2_000);
   const [shardId, shard] = [...s.world.shards].find(([id]) => !s.world.host(1).replicas.has(id)) ?? assert.fail();
   const [from = ""] = shard.membership.voters.values();
-  s.world.commit(requestMove(s.leading.view, { shardId, from, to: "h1", why: "" }).command ?? assert.fail());
+  s.world.commit(prepareReplicaMove(s.leading.view, { shardId, from, to: "h1", why: "" }).command ?? assert.fail());
   s.run(3_000, () => s.world.host(1).replicas.has(shardId));
   Object.assign([...(s.world.host(1).replicas.get(shardId)?.values() ?? [])][0] ?? assert.fail(), {
     copiedBytes: 1,
@@ -223,7 +228,7 @@ test("an operator's move and drain are accepted with a warning where the masters
   s.fill(0.88, "h4");
   s.run(2_000);
   const { view } = s.leading;
-  const { command, lines } = requestMove(view, { shardId: 1, from: "h1", to: "h4", why: "" });
+  const { command, lines } = prepareReplicaMove(view, { shardId: 1, from: "h1", to: "h4", why: "" });
   assert.ok(command !== undefined);
   assert.match(lines.join(), /warning: the disk of h4 may be too small for shard 1/);
   const { blocked, delayed, short } = runAllSteps(forecastDrain(view, view.detector.effectiveMs, ["h1"]));

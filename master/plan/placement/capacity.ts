@@ -10,13 +10,13 @@ import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { LeaderClaim, ReportView } from "../../detect/index.js";
 import {
   type CapacityThreshold,
-  DISK,
+  DISK_RESOURCE,
+  HOST_RESOURCES,
+  type HostResource,
+  type HostResourceName,
   type HostResourceUsage,
-  RESOURCES,
   type ReplicaResourceNeed,
-  type Resource,
-  type ResourceName,
-  UNKNOWN_NEED,
+  UNKNOWN_RESOURCE_NEED,
 } from "./resources.js";
 
 /** A disk with less free space than this gets new replicas only as a last resort. */
@@ -24,14 +24,14 @@ const LOW_BYTES = 256 * 1024 * 1024;
 
 /** The resource of which a host has too little for a new replica. */
 export interface ResourceShortage {
-  readonly resource: Resource;
+  readonly resource: HostResource;
   /** The replica would fit without the transfers that are in flight, so the answer may change when they end. */
   readonly isTemporary: boolean;
 }
 
 /** The use of one resource on one host, including what this pass has reserved. */
 interface Account {
-  readonly resource: Resource;
+  readonly resource: HostResource;
   readonly gauge: HostResourceUsage;
   /** The total bytes that the planned and in-flight transfers need after they have finished. */
   restBytes: number;
@@ -62,7 +62,7 @@ export class HostCapacity {
       const { resource } = account;
       const need = this.#needOf(resource, hostId, shardId);
       if (need === undefined || (need.peakBytes === 0 && (mark === "repair" || mark === "admin"))) continue;
-      if (!fits(account, mark, need, UNKNOWN_NEED)) return { resource, isTemporary: false };
+      if (!fits(account, mark, need, UNKNOWN_RESOURCE_NEED)) return { resource, isTemporary: false };
       if (!fits(account, mark, need, account)) lack = { resource, isTemporary: true };
     }
     return lack;
@@ -79,13 +79,13 @@ export class HostCapacity {
 
   /** True if the host is so low on capacity that it should get the replica only when no other host can take it. */
   isLow(hostId: HostId, shardId: ShardId): boolean {
-    return this.freeBytes(hostId, DISK) < LOW_BYTES || this.lackOf(hostId, shardId, "relief") !== undefined;
+    return this.freeBytes(hostId, DISK_RESOURCE) < LOW_BYTES || this.lackOf(hostId, shardId, "relief") !== undefined;
   }
 
   /** Reserves capacity for a replica that is planned or being transferred. */
   countSnapshotTransfer(hostId: HostId, shardId: ShardId): void {
     for (const account of this.#accountsOf(hostId)) {
-      const { restBytes, peakBytes } = this.#needOf(account.resource, hostId, shardId) ?? UNKNOWN_NEED;
+      const { restBytes, peakBytes } = this.#needOf(account.resource, hostId, shardId) ?? UNKNOWN_RESOURCE_NEED;
       account.restBytes += restBytes;
       account.peakBytes += peakBytes;
     }
@@ -106,7 +106,7 @@ export class HostCapacity {
   }
 
   /** Returns how much of the resource the planned and running transfers to the host need at their peak. */
-  comingBytes(hostId: HostId, resource: Resource): number {
+  comingBytes(hostId: HostId, resource: HostResource): number {
     return this.#accountOf(hostId, resource)?.peakBytes ?? 0;
   }
 
@@ -114,7 +114,7 @@ export class HostCapacity {
    * Returns how much space will remain below the host's limit once its incoming transfers have finished. Returns
    * infinity if that is unknown.
    */
-  freeBytes(hostId: HostId, resource: Resource): number {
+  freeBytes(hostId: HostId, resource: HostResource): number {
     const { gauge, restBytes = 0 } = this.#accountOf(hostId, resource) ?? {};
     return gauge === undefined ? Number.POSITIVE_INFINITY : gauge.limitBytes - gauge.usedBytes - restBytes;
   }
@@ -123,7 +123,7 @@ export class HostCapacity {
    * True if the host's use of the resource would still exceed the threshold `mark` after freeing `freedBytes`. A host
    * that refuses writes counts as above every threshold until it frees something.
    */
-  isAbove(hostId: HostId, resource: Resource, mark: CapacityThreshold, freedBytes = 0): boolean {
+  isAbove(hostId: HostId, resource: HostResource, mark: CapacityThreshold, freedBytes = 0): boolean {
     const gauge = this.#accountOf(hostId, resource)?.gauge;
     if (gauge === undefined) return false;
     return (
@@ -132,20 +132,20 @@ export class HostCapacity {
   }
 
   /** The space that the host gains when its replica of the shard leaves. */
-  freedBytes(hostId: HostId, resource: Resource, shardId: ShardId): number {
+  freedBytes(hostId: HostId, resource: HostResource, shardId: ShardId): number {
     const { overheadBytes = 0 } = this.#accountOf(hostId, resource)?.gauge ?? {};
     return overheadBytes + (this.#needOf(resource, hostId, shardId)?.restBytes ?? 0);
   }
 
-  #needOf(resource: Resource, to: HostId, shardId: ShardId): ReplicaResourceNeed | undefined {
+  #needOf(resource: HostResource, to: HostId, shardId: ShardId): ReplicaResourceNeed | undefined {
     const reports = this.#reports;
     if (this.#leader?.shardId !== shardId) this.#leader = { shardId, claim: reports.lastLeaderOf(shardId) };
     const { claim } = this.#leader;
-    if (claim === undefined) return UNKNOWN_NEED;
+    if (claim === undefined) return UNKNOWN_RESOURCE_NEED;
     return resource.needOf(claim.info, reports.of(claim.hostId)?.version ?? "", reports.of(to)?.version ?? "");
   }
 
-  #accountOf(hostId: HostId, resource: Resource): Account | undefined {
+  #accountOf(hostId: HostId, resource: HostResource): Account | undefined {
     return this.#accountsOf(hostId).find((account) => account.resource === resource);
   }
 
@@ -154,7 +154,7 @@ export class HostCapacity {
     if (known !== undefined) return known;
     const accounts: Account[] = [];
     const load = this.#reports.of(hostId)?.load;
-    for (const resource of RESOURCES) {
+    for (const resource of HOST_RESOURCES) {
       const gauge = load && resource.gaugeOf(load);
       if (gauge !== undefined) accounts.push({ resource, gauge, restBytes: 0, peakBytes: 0, assumedBytes: 0 });
     }
@@ -164,7 +164,7 @@ export class HostCapacity {
 }
 
 /** Returns the sentence which says that the host's disk or heap may be too small for the shard. */
-export function capacityShortageText(name: ResourceName, hostId: HostId, shardId: ShardId): string {
+export function capacityShortageText(name: HostResourceName, hostId: HostId, shardId: ShardId): string {
   return `the ${name} of ${hostId} may be too small for shard ${shardId}`;
 }
 

@@ -10,7 +10,7 @@ import type { Membership } from "../../../shared/types/membership.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isHostTooOld } from "../host-levels.js";
-import { filterText, type HostFilter, matchesHostFilters } from "./placement-rules.js";
+import { formatHostFilters, type HostFilter, matchesHostFilters } from "./placement-rules.js";
 
 /** One non-voting member that the shard should have, with the conditions for its host. */
 export interface NonVoterSlot {
@@ -53,7 +53,7 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): NonVoterS
     for (const host of ctx.view.db.hosts.values()) {
       const rule = cover.find((filters) => matchesHostFilters(host, filters));
       if (rule === undefined || voting.has(host.hostId) || !isCoverable(ctx, host, spec.app)) continue;
-      add(1, { name: `cover ${filterText(rule)}`, filters: rule, hostId: host.hostId });
+      add(1, { name: `cover ${formatHostFilters(rule)}`, filters: rule, hostId: host.hostId });
     }
   }
   if (groups.length === 0) add(spec.nonVotings, { name: "non-voting", filters: [], hostId: undefined });

@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { CONFIG, WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { explainShard, forecastSpecChange } from "../index.js";
-import { waitsText } from "../wait-text.js";
-import { parseRules, rulesProblem } from "./placement-rules.js";
+import { describeWaitReasons } from "../wait-text.js";
+import { findPlacementRulesProblem, parsePlacementRules } from "./placement-rules.js";
 
 const LONG_MS = 240_000;
 
@@ -41,7 +41,7 @@ function readers(world: World): string[] {
 }
 
 test("rules as text: valid ones are parsed, errors in the others are named", () => {
-  const { rules, problems } = parseRules([
+  const { rules, problems } = parsePlacementRules([
     "placement:vary=geo:zone",
     "vary=rack!",
     "placement:member=3;host:class=storage;gpu",
@@ -81,11 +81,12 @@ test("rules as text: valid ones are parsed, errors in the others are named", () 
     "replica:member=1",
     "replica:=1",
   ];
-  for (const text of wrong) assert.equal(parseRules([text]).problems.length, 1, text);
+  for (const text of wrong) assert.equal(parsePlacementRules([text]).problems.length, 1, text);
   for (const twice of ["vary=a", "member=3", "replica:r=1", "leader=a"]) {
-    assert.equal(parseRules([twice, twice]).problems.length, 1, twice);
+    assert.equal(parsePlacementRules([twice, twice]).problems.length, 1, twice);
   }
-  const problem = (placement: string[], nonVotings = 0) => rulesProblem({ voters: 3, nonVotings, placement });
+  const problem = (placement: string[], nonVotings = 0) =>
+    findPlacementRulesProblem({ voters: 3, nonVotings, placement });
   assert.match(problem(["member=5"]) ?? "", /requires 5 members, the shard has 3 voters/);
   assert.match(problem(["replica:r=2"], 1) ?? "", /groups have 2 members, expected 1/);
   assert.equal(problem(["member=3;zone=a", "replica:r=2"], 2), undefined);
@@ -117,7 +118,7 @@ test("vary, strict: two voters in two zones rather than two in one, with the rea
   world.kill(5);
   world.run(60_000);
   assert.ok(voters(world).includes("h5"), "the lost voter stays: there is no place for another");
-  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /with a label zone that another voter has/);
+  assert.match(describeWaitReasons(world.lastPlan?.shards[0]?.waits ?? []), /with a label zone that another voter has/);
   assert.equal(world.lastPlan?.shards[0]?.health, "unplaceable");
   const host = new WorldHost("h6");
   host.labels = { zone: "d" };
@@ -171,7 +172,7 @@ test("groups do not hide each other or voters: each has its own members", () => 
   world.kill(Number(lost.slice(1)));
   world.run(60_000);
   const status = world.lastPlan?.shards[0];
-  assert.match(waitsText(status?.waits ?? []), /missing group far/);
+  assert.match(describeWaitReasons(status?.waits ?? []), /missing group far/);
   assert.deepEqual(values(world, readers(world)), ["a", "a"], "the other group is not touched");
   world.start(Number(lost.slice(1)));
   settled(world);
@@ -179,7 +180,7 @@ test("groups do not hide each other or voters: each has its own members", () => 
   const near = readers(world).find((h) => world.hosts.get(h)?.labels["zone"] === "a") ?? "";
   world.kill(Number(near.slice(1)));
   world.run(60_000);
-  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /missing group near/);
+  assert.match(describeWaitReasons(world.lastPlan?.shards[0]?.waits ?? []), /missing group near/);
   assert.deepEqual(values(world, readers(world)), ["a", "b"], "the member of the far group does not stand in for it");
 });
 
@@ -289,7 +290,7 @@ test("the preview of a group of non-voting members names a host that fits its ru
   const shard = world.state.shards.get(1) ?? assert.fail();
   const preview = (zone: string): string => {
     const spec = { ...shard.spec, placement: [`replica:read=1;zone=${zone}`] };
-    assert.equal(rulesProblem(spec), undefined, "the group needs no number of non-voters");
+    assert.equal(findPlacementRulesProblem(spec), undefined, "the group needs no number of non-voters");
     return forecastSpecChange(world.view(), shard, spec).lines.join("; ");
   };
   assert.match(preview("b"), /^1 of 1 member of role nonVoting leaves; .* for example on h4$/);

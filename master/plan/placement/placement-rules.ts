@@ -34,7 +34,7 @@ export interface VaryRule {
 }
 
 /** A `replica:` rule, which asks for `count` non-voting members on hosts that match the filters. */
-export interface GroupRule {
+export interface NonVoterGroupRule {
   readonly name: string;
   readonly count: number;
   readonly filters: readonly HostFilter[];
@@ -48,7 +48,7 @@ export interface PlacementRules {
   readonly voters: readonly HostFilter[];
   /** The number of voters that the `member` rule asks for; undefined if there is no such rule. */
   readonly members: number | undefined;
-  readonly groups: readonly GroupRule[];
+  readonly groups: readonly NonVoterGroupRule[];
   readonly cover: readonly (readonly HostFilter[])[];
   /** The filters of the `leader` rule; undefined if every voter may lead. */
   readonly leader: readonly HostFilter[] | undefined;
@@ -66,12 +66,12 @@ interface Parsed {
   readonly problems: readonly string[];
 }
 
-export function parseRules(texts: readonly string[]): Parsed {
+export function parsePlacementRules(texts: readonly string[]): Parsed {
   const rules = {
     vary: [] as VaryRule[],
     voters: [] as HostFilter[],
     members: undefined as number | undefined,
-    groups: [] as GroupRule[],
+    groups: [] as NonVoterGroupRule[],
     cover: [] as (readonly HostFilter[])[],
     leader: undefined as readonly HostFilter[] | undefined,
     balance: "on" as BalanceRule,
@@ -88,7 +88,7 @@ interface Building {
   vary: VaryRule[];
   voters: HostFilter[];
   members: number | undefined;
-  groups: GroupRule[];
+  groups: NonVoterGroupRule[];
   cover: (readonly HostFilter[])[];
   leader: readonly HostFilter[] | undefined;
   balance: BalanceRule;
@@ -169,7 +169,7 @@ function parseFilters(words: readonly string[]): HostFilter[] | string {
 /** True if the host matches all filters. `region` works like a label, unless the host has a label of that name. */
 export function matchesHostFilters(host: HostRecord, filters: readonly HostFilter[]): boolean {
   return filters.every(({ key, value }) => {
-    const has = labelOf(host, key);
+    const has = hostLabelValue(host, key);
     return has !== undefined && (value === undefined || has === value);
   });
 }
@@ -178,21 +178,23 @@ export function matchesHostFilters(host: HostRecord, filters: readonly HostFilte
  * Returns the value of the host's label. If the key is `region` and the host has no such label, returns the host's
  * region, if it has one.
  */
-export function labelOf(host: HostRecord, key: string): string | undefined {
+export function hostLabelValue(host: HostRecord, key: string): string | undefined {
   if (Object.hasOwn(host.labels, key)) return host.labels[key];
   return key === "region" && host.region !== "" ? host.region : undefined;
 }
 
 /** Formats host filters as they are written in a rule, such as `disk=ssd;gpu`. */
-export function filterText(filters: readonly HostFilter[]): string {
+export function formatHostFilters(filters: readonly HostFilter[]): string {
   return filters.map(({ key, value }) => (value === undefined ? key : `${key}=${value}`)).join(";");
 }
 
 /**
  * Returns why the spec's placement rules are invalid or contradict its member counts, or undefined if they are fine.
  */
-export function rulesProblem(spec: Pick<ShardSpec, "voters" | "nonVotings" | "placement">): string | undefined {
-  const { rules, problems } = parseRules(spec.placement);
+export function findPlacementRulesProblem(
+  spec: Pick<ShardSpec, "voters" | "nonVotings" | "placement">,
+): string | undefined {
+  const { rules, problems } = parsePlacementRules(spec.placement);
   if (problems.length > 0) return problems[0];
   const { members, groups } = rules;
   if (members !== undefined && members !== spec.voters) {

@@ -10,17 +10,17 @@ import type { Role } from "../../../shared/types/membership.js";
 import {
   currentAndPlannedHostsOf,
   type HostRecord,
-  NEW_REPLICA,
+  NEW_REPLICA_PLACEHOLDER_ID,
   type ReplicaLocation,
   type ShardSpec,
 } from "../../db/index.js";
-import { HOST_STATES, type HostState } from "../../detect/index.js";
+import { HOST_STATE_TRAITS, type HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import { isHostTooOld } from "../host-levels.js";
-import type { HostObstacle, HostShortage, Wait } from "../waits.js";
+import type { HostObstacle, HostShortage, WaitReason } from "../waits.js";
 import type { NonVoterSlot } from "./non-voter-slots.js";
-import { filterText, labelOf, matchesHostFilters } from "./placement-rules.js";
-import type { CapacityThreshold, ResourceName } from "./resources.js";
+import { formatHostFilters, hostLabelValue, matchesHostFilters } from "./placement-rules.js";
+import type { CapacityThreshold, HostResourceName } from "./resources.js";
 
 export interface PlacementRequest {
   readonly shardId: ShardId;
@@ -56,17 +56,17 @@ export interface PlacementRequest {
 
 /** Why no host was chosen for a new replica. */
 export interface PlacementFailure {
-  readonly waits: readonly Wait[];
+  readonly waits: readonly WaitReason[];
   /** True if the obstacle is temporary, so that the same hosts may accept the replica later. */
   readonly temporary: boolean;
   /** The hosts that the replica waits for, because they are at their limit of incoming transfers. */
   readonly busyHosts?: readonly HostId[];
   /** Each resource in this list was too scarce on some otherwise suitable host, so that the host was rejected. */
-  readonly lacks?: readonly ResourceName[];
+  readonly lacks?: readonly HostResourceName[];
 }
 
 /** The result of choosing a host for a new replica: its location, or why no host can take it. */
-export type Placement = { readonly place: ReplicaLocation } | PlacementFailure;
+export type PlacementResult = { readonly place: ReplicaLocation } | PlacementFailure;
 
 /** If there are more than `MANY_HOSTS` hosts, a random sample of `ASKED_FIRST` hosts is checked first. */
 const MANY_HOSTS = 256;
@@ -75,7 +75,7 @@ const ASKED_FIRST = 32;
 const LARGE_PART = 1 / 2;
 
 /** Chooses one host for one new replica. */
-export function placeReplica(ctx: PlanContext, request: PlacementRequest): Placement {
+export function placeReplica(ctx: PlanContext, request: PlacementRequest): PlacementResult {
   const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, request) : undefined;
   if (near !== undefined) return placeOn(near);
   const rejected: { readonly obstacle: HostObstacle; hosts: number }[] = [];
@@ -149,11 +149,11 @@ function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | u
   return best?.isIdeal === true ? best.host : undefined;
 }
 
-function placeOn({ hostId, dataSetId }: HostRecord): Placement {
-  return { place: { replicaId: NEW_REPLICA, hostId, dataSetId } };
+function placeOn({ hostId, dataSetId }: HostRecord): PlacementResult {
+  return { place: { replicaId: NEW_REPLICA_PLACEHOLDER_ID, hostId, dataSetId } };
 }
 
-export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: ResourceName): boolean {
+export function isLackOfCapacity(obstacle: HostObstacle | undefined, resource: HostResourceName): boolean {
   return obstacle?.kind === "noRoom" && obstacle.name === resource;
 }
 
@@ -164,7 +164,7 @@ function endsSoon({ kind }: HostObstacle): boolean {
 
 /** True for obstacles that soon disappear by themselves. */
 function isPassing(obstacle: HostObstacle): boolean {
-  return obstacle.kind === "state" ? HOST_STATES[obstacle.name].isTransient : endsSoon(obstacle);
+  return obstacle.kind === "state" ? HOST_STATE_TRAITS[obstacle.name].isTransient : endsSoon(obstacle);
 }
 
 /** Returns why the host cannot take a replica of this shard, or undefined if it can. */
@@ -215,7 +215,7 @@ function isExpectedBack(
   { hostId, raftAddress, acknowledgedAtMs }: HostRecord,
   state: HostState,
 ): boolean {
-  if (!HOST_STATES[state].mayReturn || acknowledgedAtMs > 0) return false;
+  if (!HOST_STATE_TRAITS[state].mayReturn || acknowledgedAtMs > 0) return false;
   return !ctx.hosts.some(
     (other) => other.raftAddress === raftAddress && other.hostId !== hostId && ctx.current.has(other.hostId),
   );
@@ -251,13 +251,13 @@ export function findBrokenPlacementRule(
 ): HostObstacle | undefined {
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return { kind: "notCovered" };
   if (slot !== undefined && !matchesHostFilters(host, slot.filters))
-    return { kind: "filters", name: filterText(slot.filters) };
+    return { kind: "filters", name: formatHostFilters(slot.filters) };
   if (role !== "voter" || spec.placement.length === 0) return undefined;
   const { voters, vary } = ctx.rules(spec);
-  if (!matchesHostFilters(host, voters)) return { kind: "filters", name: filterText(voters) };
+  if (!matchesHostFilters(host, voters)) return { kind: "filters", name: formatHostFilters(voters) };
   for (const { key, strict } of vary) {
     if (!strict) continue;
-    const value = labelOf(host, key);
+    const value = hostLabelValue(host, key);
     if (value === undefined) return { kind: "noLabel", name: key };
     if (alike(ctx, key, value, staying) > 0) return { kind: "sameLabel", name: key };
   }
@@ -269,7 +269,7 @@ function alike(ctx: PlanContext, key: string, value: string | undefined, hostIds
   let count = 0;
   for (const hostId of hostIds) {
     const other = ctx.view.db.hosts.get(hostId);
-    if (other !== undefined && labelOf(other, key) === value) count += 1;
+    if (other !== undefined && hostLabelValue(other, key) === value) count += 1;
   }
   return count;
 }
@@ -330,7 +330,7 @@ export function spreadCost(
   const ruled = role === "voter" && spec.placement.length > 0 ? ctx.rules(spec) : undefined;
   if (ruled !== undefined && host !== undefined) {
     costs.push(matchesHostFilters(host, ruled.voters) ? 0 : 1);
-    for (const { key } of ruled.vary) costs.push(alike(ctx, key, labelOf(host, key), staying));
+    for (const { key } of ruled.vary) costs.push(alike(ctx, key, hostLabelValue(host, key), staying));
   }
   costs.push(sharedDomainScore(ctx, hostId, staying));
   return costs;
@@ -380,7 +380,7 @@ function shares(a: string | undefined, b: string | undefined): boolean {
  * available, so that a deployment of three hosts can create shards while one is dead. Such a shard starts degraded like
  * the existing shards, and is repaired in the same way.
  */
-export function placeShard(
+export function chooseInitialVoterHosts(
   ctx: PlanContext,
   spec: ShardSpec,
   acceptsAbsent = true,

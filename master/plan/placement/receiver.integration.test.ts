@@ -5,7 +5,7 @@ import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
 import { drawOptions } from "../../../test/sim/system/options.js";
 import { SystemRun } from "../../../test/sim/system/seeded-run.js";
 import { showDisk } from "../../../test/sim/system/sizes.js";
-import { requestMove } from "../index.js";
+import { prepareReplicaMove } from "../index.js";
 
 const MB = 1_000_000;
 
@@ -32,7 +32,9 @@ test("a transfer that does not fit is given up, and is repeated when there is sp
   const move = () => {
     const request = { shardId: 1, from: system.hostIdOf(from), to: system.hostIdOf(spare.number), why: "" };
     return world.until(
-      master().store.commit(requestMove(master().loop.view() ?? assert.fail(), request).command ?? assert.fail()),
+      master().store.commit(
+        prepareReplicaMove(master().loop.view() ?? assert.fail(), request).command ?? assert.fail(),
+      ),
     );
   };
   await move();

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
-import { capacityWarning, HEAP } from "./resources.js";
+import { capacityWarning, HEAP_RESOURCE } from "./resources.js";
 
 const GIB = 2 ** 30;
 const LOAD: HostLoad = {
@@ -31,7 +31,7 @@ test("objects that a host of 0.6 keeps encoded take four times the heap on an ol
   const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 1, heapBytes: 100 };
   const kv = { app: "kv", load } as ClusterInfo;
   const objects: ClusterInfo = { ...kv, app: "main", split: { splitId: 0, phase: "open" } };
-  const needs = (row: ClusterInfo, from: string, to: string) => HEAP.needOf(row, from, to)?.restBytes;
+  const needs = (row: ClusterInfo, from: string, to: string) => HEAP_RESOURCE.needOf(row, from, to)?.restBytes;
   assert.deepEqual([needs(objects, "0.6.0", "0.5.0"), needs(objects, "0.10.1", "0.4.2")], [400, 400]);
   assert.deepEqual([needs(objects, "0.6.0", "0.6.1"), needs(objects, "0.5.0", "0.4.0")], [100, 100]);
   assert.equal(needs(kv, "0.6.0", "0.5.0"), 100);

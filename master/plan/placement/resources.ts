@@ -8,8 +8,8 @@
  */
 import type { ClusterInfo, HostLoad } from "../../../shared/types/control.js";
 import { reservedFreeBytes } from "../../../shared/types/disk-state.js";
-import { HEAP_SHARES, heapText } from "../../../shared/types/heap.js";
-import { storageOf } from "../../../shared/types/storage.js";
+import { HEAP_USE_THRESHOLDS, heapUseText } from "../../../shared/types/heap.js";
+import { storageOfApp } from "../../../shared/types/storage.js";
 
 /**
  * A threshold for the use of a resource:
@@ -20,7 +20,7 @@ import { storageOf } from "../../../shared/types/storage.js";
  * - admin: above it, an admin request is refused. Between `repair` and this threshold, the request gets a warning.
  */
 export type CapacityThreshold = "balance" | "relief" | "repair" | "admin";
-export type ResourceName = "disk" | "heap";
+export type HostResourceName = "disk" | "heap";
 
 /** How much of one resource a host uses, according to its report. */
 export interface HostResourceUsage {
@@ -47,8 +47,8 @@ export interface ReplicaResourceNeed {
 }
 
 /** A resource of hosts that replicas use up: a disk, or the heap. */
-export interface Resource {
-  readonly name: ResourceName;
+export interface HostResource {
+  readonly name: HostResourceName;
   /** Undefined if the host does not report the resource. */
   gaugeOf(load: HostLoad): HostResourceUsage | undefined;
   /**
@@ -64,7 +64,7 @@ export interface Resource {
 }
 
 /** The need that is assumed for a replica whose size is not known. */
-export const UNKNOWN_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
+export const UNKNOWN_RESOURCE_NEED: ReplicaResourceNeed = { restBytes: 0, peakBytes: 0 };
 
 const DISK_SHARES = { balance: 0.75, relief: 0.9, repair: 0.95, admin: Number.POSITIVE_INFINITY };
 /**
@@ -84,7 +84,7 @@ function diskGauge(load: HostLoad, freeBytes: number, sizeBytes: number): HostRe
   return { usedBytes, limitBytes, dataBytes: usedBytes, overheadBytes, isFull, warning };
 }
 
-export const DISK: Resource = {
+export const DISK_RESOURCE: HostResource = {
   name: "disk",
   gaugeOf: (load) =>
     diskGauge(load, load.dataFreeBytes ?? load.diskFreeBytes, load.dataSizeBytes ?? load.diskSizeBytes),
@@ -100,13 +100,13 @@ export const DISK: Resource = {
 };
 
 /** The log's disk, if it is separate from the data disk. It stores no snapshots, so a shard's size does not matter. */
-const LOG_DISK: Resource = {
-  ...DISK,
+const LOG_DISK: HostResource = {
+  ...DISK_RESOURCE,
   gaugeOf: (load) => (load.dataSizeBytes ? diskGauge(load, load.diskFreeBytes, load.diskSizeBytes) : undefined),
-  needOf: () => UNKNOWN_NEED,
+  needOf: () => UNKNOWN_RESOURCE_NEED,
 };
 
-const { nearlyFull, relieved, planned } = HEAP_SHARES;
+const { nearlyFull, relieved, planned } = HEAP_USE_THRESHOLDS;
 const HEAP_MARKS = { balance: nearlyFull, relief: relieved, repair: planned, admin: planned };
 /**
  * A safety factor for the heap that a new replica needs: a shard's reported heap use may be outdated by up to 1/16, and
@@ -120,11 +120,11 @@ const HEAP_ERROR = 9 / 8;
  */
 const TREES = { versions: /^0\.[0-5](\.|$)/, factor: 4, itemBytes: 80 };
 
-export const HEAP: Resource = {
+export const HEAP_RESOURCE: HostResource = {
   name: "heap",
   gaugeOf({ heapLiveBytes: usedBytes = 0, heapLimitBytes: limitBytes = 0, heapDataBytes, heapFull: isFull = false }) {
     if (limitBytes === 0) return undefined;
-    const used = (): string => heapText(usedBytes, limitBytes);
+    const used = (): string => heapUseText(usedBytes, limitBytes);
     const high = usedBytes >= nearlyFull * limitBytes ? `heap nearly full (${used()})` : "";
     const warning = isFull ? `heap full (${used()}): its shards in memory take only deletions` : high;
     return { usedBytes, limitBytes, dataBytes: heapDataBytes ?? usedBytes, overheadBytes: 0, isFull, warning };
@@ -132,27 +132,27 @@ export const HEAP: Resource = {
   bytesAt(mark, { limitBytes, dataBytes }, addedBytes) {
     // A host whose heap is mostly used by its own application, and not by shards, never refuses writes. For such a
     // host, the only threshold that matters is running out of memory.
-    const isMinor = dataBytes + addedBytes < HEAP_SHARES.data * limitBytes;
-    return (isMinor ? HEAP_SHARES.exhausted : HEAP_MARKS[mark]) * limitBytes;
+    const isMinor = dataBytes + addedBytes < HEAP_USE_THRESHOLDS.data * limitBytes;
+    return (isMinor ? HEAP_USE_THRESHOLDS.exhausted : HEAP_MARKS[mark]) * limitBytes;
   },
   needOf(leader, fromVersion, toVersion) {
     const { heapBytes: bytes = 0, sizeBytes = 0, items = 0 } = leader.load ?? {};
-    if (bytes === 0) return refusesWritesOnFullHeap(leader) ? UNKNOWN_NEED : undefined;
+    if (bytes === 0) return refusesWritesOnFullHeap(leader) ? UNKNOWN_RESOURCE_NEED : undefined;
     const expands = leader.split !== undefined && !TREES.versions.test(fromVersion) && TREES.versions.test(toVersion);
     const restBytes = expands ? TREES.factor * Math.max(bytes, sizeBytes + TREES.itemBytes * items) : bytes;
     return { restBytes, peakBytes: HEAP_ERROR * restBytes };
   },
 };
 
-export const RESOURCES: readonly Resource[] = [DISK, LOG_DISK, HEAP];
+export const HOST_RESOURCES: readonly HostResource[] = [DISK_RESOURCE, LOG_DISK, HEAP_RESOURCE];
 
 /** True for the shards that refuse writes while the heap of a member is full: `kv`, and objects in memory. */
 export function refusesWritesOnFullHeap({ app, split }: ClusterInfo): boolean {
-  return app === "kv" || (split !== undefined && storageOf(app) === "memory");
+  return app === "kv" || (split !== undefined && storageOfApp(app) === "memory");
 }
 
 /** Returns a warning for operators if the host's resource is full or nearly full, and otherwise an empty string. */
-export function capacityWarning(name: ResourceName, load: HostLoad | undefined): string {
-  const warnings = RESOURCES.map((resource) => load && resource.name === name && resource.gaugeOf(load)?.warning);
+export function capacityWarning(name: HostResourceName, load: HostLoad | undefined): string {
+  const warnings = HOST_RESOURCES.map((resource) => load && resource.name === name && resource.gaugeOf(load)?.warning);
   return warnings.find(Boolean) || "";
 }

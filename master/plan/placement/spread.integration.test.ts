@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { runAllSteps } from "../../../shared/scheduling/sliced.js";
 import { join, LONG_MS, many } from "../../../test/sim/planner/balance-kit.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { shardFindings, shardList } from "../../views/shard-views.js";
+import { collectShardWarnings, shardList } from "../../views/shard-views.js";
 import { forecastDrain, VoterSpreadTracker } from "../index.js";
 
 const ZONES = ["", "a", "a", "b", "b", "c"];
@@ -90,7 +90,10 @@ test("a shard counts as not spread only while the hosts allow better, and stays 
   join(world, 5, zoneOf(5));
   world.run(1_000);
   const leading = { view: { ...world.view(), crowded: crowded(world, watch) }, plan: world.lastPlan ?? assert.fail() };
-  assert.match(shardFindings(leading).shardNotes.join(), /^shard 1 is not spread: too many voters have the same zone/);
+  assert.match(
+    collectShardWarnings(leading).shardNotes.join(),
+    /^shard 1 is not spread: too many voters have the same zone/,
+  );
   const [first] = shardList(leading, { unhealthyOnly: false, hostId: "", name: "", afterShardId: 0 }).shards;
   assert.deepEqual([first?.state, first?.crowdedLabel], ["healthy", "zone"]);
   assert.ok(

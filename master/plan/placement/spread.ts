@@ -10,7 +10,7 @@
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { changedKeys, type HostRecord, type MasterView, type ShardRecord, type ShardSpec } from "../../db/index.js";
-import { labelOf, matchesHostFilters, parseRules } from "./placement-rules.js";
+import { hostLabelValue, matchesHostFilters, parsePlacementRules } from "./placement-rules.js";
 
 /**
  * A label over which voters should be spread. `least` is the number of voters that must share a value of the label even
@@ -84,7 +84,7 @@ function placeText(host: HostRecord | undefined): string {
  * used instead of `zone`, because a `vary` rule has priority and may make a spread over zones impossible.
  */
 function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Demand[] {
-  const { vary, voters: filters } = parseRules(spec.placement).rules;
+  const { vary, voters: filters } = parsePlacementRules(spec.placement).rules;
   const able = [...hosts.values()].filter((host) => {
     const isInUse = host.admitted && !host.draining && !host.removed && host.apps.includes(spec.app);
     return isInUse && (spec.region === "" || host.region === spec.region) && matchesHostFilters(host, filters);
@@ -93,7 +93,8 @@ function demandsOf({ hosts }: MasterView, spec: ShardSpec, voters: number): Dema
     // A domain is a set of hosts that count as having the same value of the label. For a `vary` rule, all hosts without
     // the label form one domain. For the default labels `machine` and `zone`, each host without the label is a domain
     // of its own.
-    const domainOf = (host: HostRecord): string => labelOf(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
+    const domainOf = (host: HostRecord): string =>
+      hostLabelValue(host, key) || (at > 0 && vary.length > 0 ? "" : host.hostId);
     const sizes = sizesOf(able.map(domainOf));
     let least = 1;
     while (least < voters && sizes.reduce((sum, size) => sum + Math.min(size, least), 0) < voters) least += 1;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { join, many, settled } from "../../../test/sim/planner/balance-kit.js";
 import { STEP_MS, TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { DEFAULT_LIMITS } from "../../db/index.js";
+import { DEFAULT_MASTER_LIMITS } from "../../db/index.js";
 
 const MIB = 1024 * 1024;
 
@@ -35,7 +35,7 @@ for (const [name, load, limits, expected] of [
 ] as const) {
   test(`of 40 ${name}, ${expected} are copied to one host at a time`, () => {
     const world = threeHosts(40, load);
-    world.commit({ kind: "setLimits", limits: { ...DEFAULT_LIMITS, ...limits } });
+    world.commit({ kind: "setLimits", limits: { ...DEFAULT_MASTER_LIMITS, ...limits } });
     drain(world);
     assert.equal(firstBatch(world), expected);
   });
@@ -62,7 +62,7 @@ test("queued shards are skipped, but stay in the status, keep their place, and t
     assert.equal(unhealthyShards, shards.filter(({ health }) => health !== "healthy").length);
     assert.equal(placeOfLast(), queuedMs);
     const ended = actions.filter((action) => action.kind === "commit" && action.command.kind === "finishOperation");
-    assert.equal(world.state.operations.size + ended.length, DEFAULT_LIMITS.repairsPerHostMax);
+    assert.equal(world.state.operations.size + ended.length, DEFAULT_MASTER_LIMITS.repairsPerHostMax);
   }
   // A report interval has two steps here, so half of the 92 queued shards may be due in each.
   assert.ok(skipped >= 46, `${skipped} shards were skipped`);

@@ -3,7 +3,7 @@
 import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlanView } from "../types.js";
-import type { Wait } from "../waits.js";
+import type { WaitReason } from "../waits.js";
 
 /**
  * The estimate of the remaining repair time uses the mean duration of at most this many recently finished transfers.
@@ -13,7 +13,7 @@ const SAMPLES_MAX = 20;
 const SAMPLE_AGE_MS_MAX = 3_600_000;
 
 /** The numbers of operations that this pass could not open because of a limit. */
-export interface Backlog {
+export interface RepairBacklog {
   /** The number of operations that wait because the whole deployment is at its limit on repairs. */
   inAll: number;
   /** The number of operations that wait because the hosts that should take the new replica are at their limit. */
@@ -21,10 +21,10 @@ export interface Backlog {
 }
 
 /**
- * Returns the `Wait` (an explanation for the status) that describes the queued repairs, if any. `max` is the current
- * limit for the whole deployment.
+ * Returns the `WaitReason` (an explanation for the status) that describes the queued repairs, if any. `max` is the
+ * current limit for the whole deployment.
  */
-export function backlogWaits(ctx: PlanContext, backlog: Backlog, max: number): Wait[] {
+export function explainRepairBacklog(ctx: PlanContext, backlog: RepairBacklog, max: number): WaitReason[] {
   const { view, repairsOpen: running, repairsWeight } = ctx;
   const waiting = backlog.inAll + backlog.perHost;
   if (waiting === 0) return [];

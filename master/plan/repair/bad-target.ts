@@ -4,7 +4,7 @@
  *
  * Invariant: if no other host could take the replica, the transfer is never abandoned for being slow.
  */
-import { spanText } from "../../../shared/text/duration.js";
+import { roundedDurationText } from "../../../shared/text/duration.js";
 import { bytesText } from "../../../shared/text/size-text.js";
 import { type Operation, stepTargetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
@@ -34,7 +34,7 @@ export function whyAbandonTargetHost(ctx: PlanContext, facts: ShardFacts, operat
   // failing, even if there is no other host.
   const isSlow = problem.kind === "slow";
   if (operation.kind === "move" ? isSlow : !hasOtherHost(ctx, facts, operation, isSlow)) return undefined;
-  if (problem.kind === "stalled") return `the new replica has got no further for ${spanText(problem.forMs)}`;
+  if (problem.kind === "stalled") return `the new replica has got no further for ${roundedDurationText(problem.forMs)}`;
   const speeds = [problem.bytesPerSecond, problem.othersPerSecond].map((speed) => `${bytesText(Math.round(speed))}/s`);
   return `the copy runs at ${speeds[0]}, and another host is expected to reach ${speeds[1]}`;
 }

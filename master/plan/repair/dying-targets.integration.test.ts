@@ -8,7 +8,7 @@ import { isChosen } from "../../../test/kit/volume.js";
 import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { STEP_MS, specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type ShardSpec, stepTargetOf } from "../../db/index.js";
-import { assessShardLossById, explainShard, planRestore } from "../index.js";
+import { assessQuorumLossById, explainShard, planRestore } from "../index.js";
 import { buildAdditionSteps } from "./repair.js";
 
 const numberOf = (hostId = ""): number => Number(hostId.slice(1));
@@ -47,7 +47,7 @@ function move(role: "voters" | "nonVotings") {
 }
 
 function recover(world: World): void {
-  const loss = assessShardLossById(world.view(), 1);
+  const loss = assessQuorumLossById(world.view(), 1);
   const survivor = "code" in loss ? assert.fail(loss.text) : (loss.survivors[0] ?? assert.fail());
   const { lineage, configChangeIndex: cci } = membershipOf(world);
   const entries = [{ shardId: 1, survivor, lineage, cci }];

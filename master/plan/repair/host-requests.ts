@@ -8,7 +8,7 @@
 import { backoffMs } from "../../../shared/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import type { Command, Operation, ReplicaLocation } from "../../db/index.js";
+import type { MasterCommand, Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 
@@ -56,7 +56,7 @@ export function stepRequestId(operation: Operation, replicaId: number): string {
 }
 
 /** Returns the delay between the given attempt and the next attempt. */
-export function retryDelayMs(ctx: PlanContext, attempt: number): number {
+export function stepRetryDelayMs(ctx: PlanContext, attempt: number): number {
   const { retryMs, retryMaxMs } = ctx.view.config;
   return backoffMs(retryMs, retryMaxMs, attempt - 1);
 }
@@ -65,11 +65,11 @@ export function retryDelayMs(ctx: PlanContext, attempt: number): number {
 export function hasAttemptExpired(ctx: PlanContext, { shardId, operationId, step, attempt }: Operation): boolean {
   return ctx.memory
     .shard(shardId)
-    .hasLasted("attempt", retryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
+    .hasLasted("attempt", stepRetryDelayMs(ctx, attempt), `${operationId}.${step}.${attempt}`);
 }
 
 /** Returns why the operation abandons the host of its new replica, or undefined if the host works or may come back. */
-export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLocation): string | undefined {
+export function whyTargetHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLocation): string | undefined {
   const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];
   if (record === undefined || record.removed) return "the new host is removed";
   if (record.dataSetId !== dataSetId) return "the new host lost its data set";
@@ -80,7 +80,7 @@ export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaLoca
 }
 
 /** Builds the action that proposes `command` to shard 0. `shardId` is the shard that the command concerns. */
-export function buildCommitAction(shardId: ShardId, command: Command, reason: string): PlannedAction {
+export function buildCommitAction(shardId: ShardId, command: MasterCommand, reason: string): PlannedAction {
   return { kind: "commit", shardId, command, reason };
 }
 
@@ -90,7 +90,7 @@ export function buildAdvanceAction(
   operation: Operation,
   to: { readonly step: number; readonly lineage: number; readonly cci: number; readonly note: string },
 ): PlannedAction {
-  const command: Command = {
+  const command: MasterCommand = {
     kind: "advanceOperation",
     operationId: operation.operationId,
     fromStep: operation.step,
@@ -112,6 +112,13 @@ export function buildFinishAction(
   note: string,
 ): PlannedAction {
   const { operationId, step: fromStep } = operation;
-  const command: Command = { kind: "finishOperation", operationId, fromStep, state, note, atMs: ctx.view.wallClockMs };
+  const command: MasterCommand = {
+    kind: "finishOperation",
+    operationId,
+    fromStep,
+    state,
+    note,
+    atMs: ctx.view.wallClockMs,
+  };
   return buildCommitAction(operation.shardId, command, note);
 }

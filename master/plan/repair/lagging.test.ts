@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { shardFindings } from "../../views/shard-views.js";
+import { collectShardWarnings } from "../../views/shard-views.js";
 import { explainBrokenLinks } from "../index.js";
 
 /** Clients write this many entries in each step, of which a new member takes 40. Returns what `status` says then. */
@@ -21,7 +21,7 @@ function notesAt(entries: number): string {
   world.kill(Number(voters[0]?.[1].slice(1)));
   world.runUntil(() => write(entries), 2 * TIMING.downMs + 2 * TIMING.disconnectedMs);
   assert.equal(shard.membership.nonVotings.size, 1);
-  return shardFindings({ view: world.view(), plan: world.lastPlan ?? assert.fail() }).shardNotes.join();
+  return collectShardWarnings({ view: world.view(), plan: world.lastPlan ?? assert.fail() }).shardNotes.join();
 }
 
 test("status names a new member that does not catch up with the log, but not one that catches up slowly", () => {

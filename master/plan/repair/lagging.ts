@@ -5,7 +5,7 @@
  */
 
 import { pluralize } from "../../../shared/text/count.js";
-import { durationText } from "../../../shared/text/duration.js";
+import { exactDurationText } from "../../../shared/text/duration.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
@@ -20,7 +20,7 @@ const NAMED_MS_MAX = 120_000;
  * Returns a note for operators if the operation's new member has its snapshot, but is not catching up with the log.
  * Otherwise returns an empty string.
  */
-export function lagText(ctx: PlanContext, { operation, leader, members }: ShardFacts): string {
+export function describeNewMemberLag(ctx: PlanContext, { operation, leader, members }: ShardFacts): string {
   const step = operation?.steps[operation.step];
   const member = step?.kind === "catchUp" ? members.find((m) => m.replicaId === step.targets[0]?.replicaId) : undefined;
   if (leader === undefined || member?.condition !== "running" || member.match === 0) return "";
@@ -29,7 +29,7 @@ export function lagText(ctx: PlanContext, { operation, leader, members }: ShardF
   const forMs = ctx.view.config.timing.disconnectedMs;
   if (ctx.nowMs - member.progress.gainedMs < forMs) return "";
   const what = `the new replica ${member.replicaId} on ${member.hostId} cannot catch up`;
-  const evidence = `it is ${pluralize(gap, "entry", "entries")} behind, and has not gained for ${durationText(forMs)}`;
+  const evidence = `it is ${pluralize(gap, "entry", "entries")} behind, and has not gained for ${exactDurationText(forMs)}`;
   return `${what}: ${evidence}; check the network and the load of that host, or write less`;
 }
 

@@ -2,30 +2,30 @@
 import type { OperationKind, OperationStep } from "../../db/index.js";
 import type { PlacementFailure } from "../placement/placement.js";
 import type { PlannedAction } from "../types.js";
-import { NO_WAITS, type Wait } from "../waits.js";
+import { NO_WAITS, type WaitReason } from "../waits.js";
 
 /** What one planning pass does for a shard's operation, or what the operation waits for. */
-export interface OperationOutcome {
+export interface OperationPassResult {
   readonly actions: readonly PlannedAction[];
   /** Describes what the planner is doing for the shard; empty if nothing. */
   readonly doing: string;
   /** Why steps are not taken. */
-  readonly waiting: readonly Wait[];
+  readonly waiting: readonly WaitReason[];
 }
 
 /** The outcome for a shard whose operation has nothing to do and nothing to wait for in this pass. */
-export const IDLE_OUTCOME: OperationOutcome = { actions: [], doing: "", waiting: NO_WAITS };
+export const IDLE_OPERATION_RESULT: OperationPassResult = { actions: [], doing: "", waiting: NO_WAITS };
 
 /**
  * Returns an outcome with one action. `action` is undefined if a request to a host could not be built. The outcome then
  * says that the operation waits because the host is at its limit of concurrent requests.
  */
-export function outcomeWithAction(action: PlannedAction | undefined, doing: string): OperationOutcome {
+export function operationResultWithAction(action: PlannedAction | undefined, doing: string): OperationPassResult {
   if (action === undefined) return { actions: [], doing, waiting: [{ kind: "requestLimit" }] };
   return { actions: [action], doing, waiting: NO_WAITS };
 }
 
-export function outcomeWithWaits(doing: string, ...waits: readonly Wait[]): OperationOutcome {
+export function operationResultWithWaits(doing: string, ...waits: readonly WaitReason[]): OperationPassResult {
   return { actions: [], doing, waiting: waits };
 }
 

@@ -5,17 +5,22 @@
  * in plan.test.ts).
  */
 
-import { type HostAction, troubleText } from "../../../shared/types/control.js";
+import { applyTroubleText, type HostAction } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaLocation, stepTargetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { hasNextLeader, mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
+import { hasLeaderCandidate, shouldAwaitLeaderTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
-import { isUnhealthy, isUnreliable, type MemberFacts, mayRemoveBeforeReplacement } from "../member-facts.js";
+import {
+  isMemberUnhealthy,
+  isMemberVoteUnreliable,
+  type MemberFacts,
+  mayRemoveBeforeReplacement,
+} from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
-import { waitText } from "../wait-text.js";
-import { NO_WAITS, type Wait } from "../waits.js";
+import { describeWaitReason } from "../wait-text.js";
+import { NO_WAITS, type WaitReason } from "../waits.js";
 import { whyAbandonTargetHost } from "./bad-target.js";
 import {
   buildAdvanceAction,
@@ -23,16 +28,16 @@ import {
   buildHostRequestAction,
   hasAttemptExpired,
   stepRequestId,
-  whyHostLost,
+  whyTargetHostLost,
 } from "./host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
-import { lostVotingMembers, promotionRaisesQuorum, stepToTake } from "./replacement.js";
+import { chooseReplacementStep, lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
 import { checkStepTimeout, type OperationEnd } from "./step-timeout.js";
 
 /** For each kind of step, the note that is added to the operation's history when the step begins. */
-export const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
+export const OPERATION_STEP_NOTES: Readonly<Record<OperationStep["kind"], string>> = {
   create: "creating the replicas",
   addNonVoting: "adding the new replica as a non-voting member",
   addWitness: "adding the witness",
@@ -59,19 +64,19 @@ interface RunningOperation {
   readonly doing: string;
 }
 
-export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
+export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationPassResult {
   const running: RunningOperation = { ctx, facts, operation, doing: describe(operation) };
   const current = operation.steps[operation.step];
   if (current === undefined)
-    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no such step"), running.doing);
+    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no such step"), running.doing);
   const m = facts.membership;
   if (current.expectedLineage !== m.lineage) {
-    return outcomeWithAction(
+    return operationResultWithAction(
       buildFinishAction(ctx, operation, "canceled", "the membership was forced meanwhile"),
       running.doing,
     );
   }
-  if (facts.leader === undefined) return outcomeWithWaits(running.doing, { kind: "noLeader", at: "operation" });
+  if (facts.leader === undefined) return operationResultWithWaits(running.doing, { kind: "noLeader", at: "operation" });
   const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 records a failure against the replica of the current step. Here the current step removes the old replica,
@@ -86,23 +91,26 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
     };
   }
   if (end !== undefined)
-    return outcomeWithAction(buildFinishAction(ctx, operation, end.state, end.note), running.doing);
+    return operationResultWithAction(buildFinishAction(ctx, operation, end.state, end.note), running.doing);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
   if (next >= operation.steps.length)
-    return outcomeWithAction(buildFinishAction(ctx, operation, "done", "all steps are complete"), running.doing);
+    return operationResultWithAction(
+      buildFinishAction(ctx, operation, "done", "all steps are complete"),
+      running.doing,
+    );
   if (next > operation.step) {
-    const note = STEP_TEXTS[(operation.steps[next] ?? current).kind];
-    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
+    const note = OPERATION_STEP_NOTES[(operation.steps[next] ?? current).kind];
+    return operationResultWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
     const note = "the members have changed meanwhile, so the step is tried again";
-    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
+    return operationResultWithAction(buildAdvanceAction(ctx, operation, { step: next, ...at, note }), running.doing);
   }
-  const step = stepToTake(ctx, facts, operation, current);
-  if ("wait" in step) return outcomeWithWaits(running.doing, step.wait);
+  const step = chooseReplacementStep(ctx, facts, operation, current);
+  if ("wait" in step) return operationResultWithWaits(running.doing, step.wait);
   return perform({ ...running, doing: describe(operation, step) }, step);
 }
 
@@ -214,7 +222,7 @@ function whyNotMove(
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
   // A move has no time limit, so it must not keep a repair waiting. Cancel it if an unhealthy voter needs to be
   // replaced. The repair reuses the move's new member.
-  const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m));
+  const unhealthy = facts.voters.find((m) => m.eviction !== undefined && isMemberUnhealthy(m));
   if (unhealthy !== undefined)
     return { state: "canceled", note: `replica ${unhealthy.replicaId} on ${unhealthy.hostId} is replaced first` };
   return facts.voters.length === voters ? undefined : { state: "canceled", note: "the desired voter count changed" };
@@ -238,14 +246,14 @@ function endIfNewMemberUnfit(running: RunningOperation, newMember: ReplicaLocati
   const host = ctx.view.db.hosts.get(newMember.hostId);
   const member = memberOf(facts, newMember);
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
-  const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newMember);
+  const unusable = host?.draining === true ? "the new host is draining" : whyTargetHostLost(ctx, newMember);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
   // An earlier, canceled operation may have added a member on this host after the host was chosen for this operation.
   const other = member === undefined && facts.members.find(({ hostId }) => hostId === newMember.hostId);
   if (other) return { state: "canceled", note: `the new host has replica ${other.replicaId} already` };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
   if (member?.trouble !== undefined && member.eviction !== undefined) {
-    return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
+    return { state: "failed", note: `the new replica is ${applyTroubleText(member.trouble)}` };
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
   const bad = whyAbandonTargetHost(ctx, facts, operation);
@@ -276,7 +284,7 @@ function whyEndAfterPromotion(
   if (added === undefined || added.live) return undefined;
   // In a move or drain the old replica is live all the time, so a new replica that is briefly slow is no reason to
   // cancel.
-  const mayRecover = !added.lost && !isUnreliable(added) && whyHostLost(ctx, newMember) === undefined;
+  const mayRecover = !added.lost && !isMemberVoteUnreliable(added) && whyTargetHostLost(ctx, newMember) === undefined;
   if ((operation.kind === "move" || old.eviction !== undefined) && mayRecover)
     return checkStepTimeout(ctx, operation, added);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
@@ -306,11 +314,12 @@ function whyNotRemove(
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
 }
 
-function perform(running: RunningOperation, step: OperationStep): OperationOutcome {
+function perform(running: RunningOperation, step: OperationStep): OperationPassResult {
   const { ctx, facts, operation, doing } = running;
   const target = step.targets[0];
   const leader = facts.leader;
-  if (target === undefined || leader === undefined) return outcomeWithWaits(doing, { kind: "noLeader", at: "step" });
+  if (target === undefined || leader === undefined)
+    return operationResultWithWaits(doing, { kind: "noLeader", at: "step" });
   const { replicaId } = target;
   const cci = { configChangeIndex: facts.membership.configChangeIndex };
   switch (step.kind) {
@@ -318,9 +327,9 @@ function perform(running: RunningOperation, step: OperationStep): OperationOutco
     case "addNonVoting": {
       const { kind } = step;
       if (!ctx.current.has(target.hostId))
-        return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+        return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
       const refusal = checkQuorumForStep(facts, { kind });
-      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
+      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
       return requestCurrentStep(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
     }
     case "join":
@@ -329,7 +338,7 @@ function perform(running: RunningOperation, step: OperationStep): OperationOutco
       return catchUp(running, target);
     case "promote": {
       const refusal = checkQuorumForStep(facts, { kind: "promote", replicaId });
-      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
+      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
       return requestCurrentStep(running, leader.hostId, replicaId, {
         kind: "promote",
         replicaId,
@@ -339,13 +348,13 @@ function perform(running: RunningOperation, step: OperationStep): OperationOutco
     }
     case "remove": {
       const refusal = checkQuorumForStep(facts, { kind: "remove", replicaId });
-      if (refusal !== undefined) return outcomeWithWaits(doing, refusal);
+      if (refusal !== undefined) return operationResultWithWaits(doing, refusal);
       const first = moveLeaderBeforeRemoval(running, leader, replicaId);
       if (first !== undefined) return first;
       return requestCurrentStep(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
     default:
-      return outcomeWithAction(
+      return operationResultWithAction(
         buildFinishAction(ctx, operation, "failed", `a ${step.kind} step in a membership operation`),
         doing,
       );
@@ -360,10 +369,10 @@ function moveLeaderBeforeRemoval(
   running: RunningOperation,
   leader: LeaderClaim,
   replicaId: ReplicaId,
-): OperationOutcome | undefined {
+): OperationPassResult | undefined {
   const { ctx, facts, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
-  if (!mayAwaitTransfer(ctx, facts, "beforeRemoval")) return undefined;
+  if (!shouldAwaitLeaderTransfer(ctx, facts, "beforeRemoval")) return undefined;
   const { actions } = transferLeader(ctx, facts, `replica ${replicaId} is being removed`);
   return actions.length === 0 ? undefined : { actions, doing, waiting: [{ kind: "leaderFirst", before: "removal" }] };
 }
@@ -373,13 +382,13 @@ function moveLeaderBeforeRemoval(
  * the snapshot, so a later change of leader would restart the snapshot transfer. Returns undefined once the snapshot
  * may be sent. The snapshot may also be sent if the leadership does not move in time.
  */
-function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): OperationOutcome | undefined {
+function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): OperationPassResult | undefined {
   const from = facts.leader?.hostId ?? "";
   const why = ctx.evacuationReason(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
   const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
-  if (!hasNextLeader(ctx, facts, fits)) return undefined;
-  if (!mayAwaitTransfer(ctx, facts, "beforeCopy")) return undefined;
+  if (!hasLeaderCandidate(ctx, facts, fits)) return undefined;
+  if (!shouldAwaitLeaderTransfer(ctx, facts, "beforeCopy")) return undefined;
   // If the host is taken out of use, only wait: `planLeaderEvacuation` already transfers all of that host's
   // leaderships.
   const actions = why === "slow" ? transferLeader(ctx, facts, `host ${from} is slow`, fits).actions : [];
@@ -390,7 +399,7 @@ function moveLeaderBeforeSnapshot({ ctx, facts, doing }: RunningOperation): Oper
  * Transfers the leadership, if possible, so that another leader sends the snapshot. This is done when snapshot
  * transfers keep failing or a running member does not catch up, because the cause may be the leader's own network link.
  */
-function changeSender({ ctx, facts, operation, doing }: RunningOperation): OperationOutcome | undefined {
+function changeSender({ ctx, facts, operation, doing }: RunningOperation): OperationPassResult | undefined {
   const term = facts.leader?.info.term ?? 0;
   const isSuspected =
     (facts.shard.failure?.count ?? 0) >= SENDER_FAILURES ||
@@ -401,20 +410,21 @@ function changeSender({ ctx, facts, operation, doing }: RunningOperation): Opera
   if ((timers.keep("firstSender") ?? term) !== term) return undefined;
   timers.run("firstSender", term);
   const fits = (): boolean => true;
-  if (!hasNextLeader(ctx, facts, fits) || !mayAwaitTransfer(ctx, facts, "otherSender")) return undefined;
+  if (!hasLeaderCandidate(ctx, facts, fits) || !shouldAwaitLeaderTransfer(ctx, facts, "otherSender")) return undefined;
   const { actions } = transferLeader(ctx, facts, "members do not get their data from this leader", fits);
   return { actions, doing, waiting: [{ kind: "leaderFirst", before: "copy" }] };
 }
 
-function join(running: RunningOperation, target: ReplicaLocation): OperationOutcome {
+function join(running: RunningOperation, target: ReplicaLocation): OperationPassResult {
   const { ctx, facts, doing } = running;
-  if (!ctx.current.has(target.hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+  if (!ctx.current.has(target.hostId))
+    return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
   const stored = ctx.view.reports.dataOn(target.hostId, facts.shard.shardId);
   if (stored === undefined)
-    return outcomeWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
+    return operationResultWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "list" });
   // The host already has the replica's data, so housekeeping.ts restarts it in place.
   if (stored.includes(target.replicaId))
-    return outcomeWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
+    return operationResultWithWaits(doing, { kind: "targetStart", hostId: target.hostId, awaits: "restart" });
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
@@ -426,14 +436,15 @@ function join(running: RunningOperation, target: ReplicaLocation): OperationOutc
   return requestCurrentStep(running, target.hostId, replicaId, action);
 }
 
-function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocation): OperationOutcome {
+function catchUp({ ctx, facts, doing }: RunningOperation, target: ReplicaLocation): OperationPassResult {
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
   const copy = progress.find(({ replicaId }) => replicaId === target.replicaId)?.copy;
-  if (member?.restoring === true) return outcomeWithWaits(doing, { kind: "copyLoading" });
-  if (!ctx.current.has(target.hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
-  return outcomeWithWaits(doing, {
+  if (member?.restoring === true) return operationResultWithWaits(doing, { kind: "copyLoading" });
+  if (!ctx.current.has(target.hostId))
+    return operationResultWithWaits(doing, { kind: "targetSilent", hostId: target.hostId });
+  return operationResultWithWaits(doing, {
     kind: "copy",
     replicaId: target.replicaId,
     hostId: target.hostId,
@@ -451,25 +462,28 @@ export function requestCurrentStep(
   hostId: string,
   replicaId: number,
   action: HostAction,
-): OperationOutcome {
+): OperationPassResult {
   const { ctx, facts, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);
   const result = ctx.view.refusals.get(requestId);
-  const refused: Wait | undefined = result && { kind: "refused", result };
+  const refused: WaitReason | undefined = result && { kind: "refused", result };
   if (hasAttemptExpired(ctx, operation)) {
-    const saidNo = refused === undefined ? "" : waitText(refused);
+    const saidNo = refused === undefined ? "" : describeWaitReason(refused);
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
-      return outcomeWithAction(
+      return operationResultWithAction(
         buildFinishAction(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`),
         doing,
       );
     }
     const { lineage, configChangeIndex: cci } = facts.membership;
     const note = saidNo === "" ? "no effect so far, trying again" : saidNo;
-    return outcomeWithAction(buildAdvanceAction(ctx, operation, { step: operation.step, lineage, cci, note }), doing);
+    return operationResultWithAction(
+      buildAdvanceAction(ctx, operation, { step: operation.step, lineage, cci, note }),
+      doing,
+    );
   }
   const { shardId, operationId } = operation;
   const request = buildHostRequestAction(ctx, { hostId, shardId, operationId, requestId, action, reason: doing });
-  const outcome = outcomeWithAction(request, doing);
+  const outcome = operationResultWithAction(request, doing);
   return refused === undefined ? outcome : { ...outcome, waiting: [refused] };
 }

@@ -10,13 +10,13 @@
 
 import type { MemberProgress } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import { followsClosely } from "../../../shared/types/report-rows.js";
+import { isMemberNearlyCaughtUp } from "../../../shared/types/report-rows.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
-import { makesNoProgress } from "../member-condition.js";
-import type { ProgressRecord } from "../memory.js";
-import { transferWeight } from "./transfer-weight.js";
+import { isNotApplyingOrServing } from "../member-condition.js";
+import type { CatchUpProgress } from "../memory.js";
+import { shardRepairWeight } from "./transfer-weight.js";
 
 /** A transfer counts as slow if transfers to other hosts are faster by this factor. */
 const FAR = 10;
@@ -32,7 +32,7 @@ const GROWTH = 4;
 const ASSUMED_BYTES_PER_SECOND = 1_000_000;
 
 /** A member whose catch-up progress is tracked, together with its shard and its leader. */
-export interface Follower {
+export interface TrackedFollower {
   readonly shard: ShardRecord;
   readonly leader: LeaderClaim;
   readonly replicaId: ReplicaId;
@@ -44,7 +44,7 @@ export interface Follower {
 }
 
 /** Why a member's catch-up is not good enough: it has stalled, or is far slower than transfers to other hosts. */
-export type ProgressProblem =
+export type CatchUpProblem =
   | { readonly kind: "stalled"; readonly forMs: number }
   | { readonly kind: "slow"; readonly bytesPerSecond: number; readonly othersPerSecond: number };
 
@@ -52,14 +52,14 @@ export type ProgressProblem =
  * Updates and returns the member's progress record, from its leader's report. Call this function in every check of the
  * shard for as long as the member is tracked. A check without this call drops the record.
  */
-export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRecord {
+export function trackCatchUpProgress(ctx: PlanContext, follower: TrackedFollower): CatchUpProgress {
   const { shard, leader, replicaId, step = 0 } = follower;
   const { nowMs } = ctx;
   const { commit, term } = leader.info;
   const reported = reportOf(follower);
   const { match = 0, copy } = reported ?? {};
   // While an operation is paused, its new member may not even have been started, so it cannot be expected to progress.
-  const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || makesNoProgress(leader.info);
+  const isPaused = !ctx.mayPlan || ctx.holdOf(shard) !== undefined || isNotApplyingOrServing(leader.info);
   const isSuspended = follower.step !== undefined && isPaused;
   const known = ctx.memory.lastProgress(shard.shardId, replicaId);
   const last = known?.term === term && known.isSuspended === isSuspended ? known : undefined;
@@ -86,7 +86,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
   // If no snapshot is sent, estimate the transferred data from the fraction of the log that has arrived.
   const loggedBytes = furthestBytes === 0 ? (sizeOf(follower) * match) / Math.max(1, commit) : 0;
   const doneBytes = copy === undefined ? loggedBytes : furthestBytes;
-  const record: ProgressRecord = {
+  const record: CatchUpProgress = {
     term,
     isSuspended,
     updatedMs: nowMs,
@@ -112,7 +112,7 @@ export function trackProgress(ctx: PlanContext, follower: Follower): ProgressRec
  * are sometimes lost would restart the measurement each time. After a longer gap the record is dropped, because the
  * member may have had nothing to receive.
  */
-export function keepProgress(ctx: PlanContext, shardId: ShardId, replicaId: ReplicaId): void {
+export function retainCatchUpProgress(ctx: PlanContext, shardId: ShardId, replicaId: ReplicaId): void {
   const record = ctx.memory.lastProgress(shardId, replicaId);
   if (record !== undefined && ctx.nowMs - record.updatedMs <= ctx.view.config.timing.disconnectedMs)
     ctx.memory.setProgress(shardId, replicaId, record);
@@ -123,17 +123,17 @@ export function isMemberOrLeaderOverloaded(ctx: PlanContext, hostId: HostId, lea
   return ctx.isOverloaded(hostId) || (leader !== undefined && ctx.isOverloaded(leader.hostId));
 }
 
-function reportOf({ leader, replicaId }: Follower): MemberProgress | undefined {
+function reportOf({ leader, replicaId }: TrackedFollower): MemberProgress | undefined {
   return leader.info.progress.find((member) => member.replicaId === replicaId);
 }
 
-function sizeOf(follower: Follower): number {
+function sizeOf(follower: TrackedFollower): number {
   return reportOf(follower)?.copy?.totalBytes || (follower.leader.info.load?.sizeBytes ?? 0);
 }
 
 function keepsUp(
   ctx: PlanContext,
-  { leader, isLoading, step }: Follower,
+  { leader, isLoading, step }: TrackedFollower,
   reported: MemberProgress | undefined,
 ): boolean {
   if (reported === undefined || reported.silentMs > ctx.view.config.memberSilentMs) return false;
@@ -143,7 +143,7 @@ function keepsUp(
   if (step === undefined) return reported.behindMs === undefined;
   // A member that follows the leader closely is fine even if its position seems unchanged, because that position is
   // reported only occasionally.
-  return followsClosely(leader.info, reported) && !isLoading;
+  return isMemberNearlyCaughtUp(leader.info, reported) && !isLoading;
 }
 
 /**
@@ -151,7 +151,7 @@ function keepsUp(
  * example while the member restores a snapshot. A restore reports no progress. Waiting for the restore is safe, because
  * the member reports a fault if the restore fails.
  */
-function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boolean {
+function canMove(ctx: PlanContext, { hostId, isLoading, step }: TrackedFollower): boolean {
   if (step !== undefined) return !isLoading && ctx.current.has(hostId);
   return ctx.host(hostId)?.state === "Up" && !ctx.isDiskFull(hostId);
 }
@@ -159,9 +159,9 @@ function canMove(ctx: PlanContext, { hostId, isLoading, step }: Follower): boole
 /** Returns whether the member is stalled or much too slow, or undefined if it advances well enough. */
 export function checkProgress(
   ctx: PlanContext,
-  follower: Follower,
-  record: ProgressRecord,
-): ProgressProblem | undefined {
+  follower: TrackedFollower,
+  record: CatchUpProgress,
+): CatchUpProblem | undefined {
   const { shard, hostId, isLoading } = follower;
   const { furthestBytes, doneBytes, gainedMs, excusedMs, firstBytesMs = ctx.nowMs } = record;
   const sizeBytes = sizeOf(follower);
@@ -190,7 +190,7 @@ export function checkProgress(
  * True if the transfer may be queued behind other transfers, because a host sends and receives only a few snapshots at
  * a time. The transfers ahead in the queue are judged by their own progress records.
  */
-function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolean {
+function isQueued(ctx: PlanContext, { shard, leader, hostId }: TrackedFollower): boolean {
   const others = ctx.additions.streams.filter(({ shardId }) => shardId !== shard.shardId);
   if (others.some(({ from, to }) => from === leader.hostId && to !== hostId)) return true;
   return others.some(({ to }) => to === hostId) && FAR * speedTo(ctx, hostId) >= speedElsewhere(ctx, hostId);
@@ -201,13 +201,13 @@ function isQueued(ctx: PlanContext, { shard, leader, hostId }: Follower): boolea
  * small transfers can be queued, and each finishes too quickly to appear in reports. So the queue counts as moving for
  * as long as some of these transfers complete.
  */
-function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: Follower): boolean {
+function isBehindSmallCopies(ctx: PlanContext, { shard, hostId }: TrackedFollower): boolean {
   const sinceDoneMs = ctx.additions.lastDoneMs.get(hostId) ?? Number.POSITIVE_INFINITY;
-  return sinceDoneMs <= ctx.view.config.timing.suspectMs && transferWeight(ctx.view, shard.shardId) < 1;
+  return sinceDoneMs <= ctx.view.config.timing.suspectMs && shardRepairWeight(ctx.view, shard.shardId) < 1;
 }
 
 /** True if the leader's host is known to be slow, or if its transfers to at least two other hosts are all slow too. */
-function isSenderSlow(ctx: PlanContext, { leader, hostId }: Follower, belowBytesPerSecond: number): boolean {
+function isSenderSlow(ctx: PlanContext, { leader, hostId }: TrackedFollower, belowBytesPerSecond: number): boolean {
   if (ctx.slow.hosts.has(leader.hostId)) return true;
   const others = ctx.additions.streams.filter(({ from, to }) => from === leader.hostId && to !== hostId);
   const isSlow = others.every(({ bytesPerSecond }) => bytesPerSecond < belowBytesPerSecond);

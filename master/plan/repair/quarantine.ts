@@ -5,11 +5,11 @@
  * quarantined replica leads, no new replica is added, because the new replica would copy the wrong state.
  */
 
-import { mayAwaitTransfer, transferLeader } from "../balance/leader-transfers.js";
+import { shouldAwaitLeaderTransfer, transferLeader } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest, type HousekeepingResult, NO_HOUSEKEEPING } from "../housekeeping.js";
 import type { ShardFacts } from "../shard-facts.js";
-import type { Wait } from "../waits.js";
+import type { WaitReason } from "../waits.js";
 
 /** True if the leader's state differs from the majority's, so that nothing may be copied from it. */
 export function hasDivergedLeader(ctx: PlanContext, { shard, leader }: ShardFacts): boolean {
@@ -21,7 +21,7 @@ export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): Ho
   if (ctx.view.db.quarantines.get(shard.shardId) === undefined) return NO_HOUSEKEEPING;
   const actions: HousekeepingResult["actions"][number][] = [];
   const doing: string[] = [];
-  const waiting: Wait[] = [];
+  const waiting: WaitReason[] = [];
   for (const { replicaId, hostId, condition, role } of facts.members) {
     const runs = ctx.current.has(hostId) && ctx.view.reports.replicaOn(hostId, shard.shardId, replicaId)?.fault === "";
     if (condition !== "diverged" || !runs) continue;
@@ -31,7 +31,7 @@ export function stopQuarantinedReplicas(ctx: PlanContext, facts: ShardFacts): Ho
       continue;
     }
     const leads = leader?.info.replicaId === replicaId;
-    if (leads && mayAwaitTransfer(ctx, facts, "diverged")) {
+    if (leads && shouldAwaitLeaderTransfer(ctx, facts, "diverged")) {
       const handing = transferLeader(ctx, facts, name);
       actions.push(...handing.actions);
       doing.push(...handing.doing);

@@ -5,7 +5,7 @@
  * so it does not depend on any other decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import { makesNoProgress } from "../member-condition.js";
+import { isNotApplyingOrServing } from "../member-condition.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { QuorumGuardObstacle, QuorumGuardWait } from "../waits.js";
 
@@ -42,7 +42,7 @@ function obstacleOf(facts: ShardFacts, step: MembershipStep): QuorumGuardObstacl
       voters -= 1;
       if (member.live) live -= 1;
     }
-    if (!facts.voters.some((m) => m.live && !makesNoProgress(m) && m.replicaId !== step.replicaId))
+    if (!facts.voters.some((m) => m.live && !isNotApplyingOrServing(m) && m.replicaId !== step.replicaId))
       return { kind: "noLiveVoter" };
   }
   const quorum = Math.floor(voters / 2) + 1;

@@ -1,14 +1,14 @@
 /** Opens the operations that shards need, most urgent first, within the limits for concurrent repairs. */
 import type { SteppedComputation } from "../../../shared/scheduling/sliced.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import type { Command } from "../../db/index.js";
+import type { MasterCommand } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { isAtIncomingRepairLimit } from "../placement/placement.js";
-import type { ShardChecks } from "../shard-checks.js";
+import type { ShardChecker } from "../shard-checks.js";
 import type { ShardCheckResult } from "../shard-rules.js";
 import type { PlannedAction, PlanView, RepairQueueEntry, ShardStatus } from "../types.js";
 import { createFindingNote, NO_WAITS } from "../waits.js";
-import type { Backlog } from "./backlog.js";
+import type { RepairBacklog } from "./backlog.js";
 import { buildCommitAction } from "./host-requests.js";
 
 /**
@@ -27,7 +27,7 @@ export interface QueuedShard {
  * Returns the shards that need an operation. Those closest to losing their quorum (with the smallest margin) come
  * first, and then those that have waited the longest.
  */
-export function buildRepairQueue(ctx: PlanContext, checks: ShardChecks): QueuedShard[] {
+export function buildRepairQueue(ctx: PlanContext, checks: ShardChecker): QueuedShard[] {
   const queue: QueuedShard[] = [];
   for (const pass of checks.passes) {
     if (pass.wantedOperation === undefined) continue;
@@ -49,9 +49,9 @@ export function repairsMaxOf({ db, detector }: PlanView): number {
 /** Opens operations for the queued shards, in order. Shards that have to wait for a limit are counted in `backlog`. */
 export function* openQueuedOperations(
   ctx: PlanContext,
-  checks: ShardChecks,
+  checks: ShardChecker,
   queue: readonly QueuedShard[],
-  backlog: Backlog,
+  backlog: RepairBacklog,
 ): SteppedComputation<PlannedAction[]> {
   const actions: PlannedAction[] = [];
   for (const { shardId, pass, place } of queue) {
@@ -67,7 +67,12 @@ export function* openQueuedOperations(
 }
 
 /** True if the shard is still blocked by the obstacle from its last check. */
-function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: RepairQueueEntry, backlog: Backlog): boolean {
+function staysQueued(
+  ctx: PlanContext,
+  shardId: ShardId,
+  { busyHosts }: RepairQueueEntry,
+  backlog: RepairBacklog,
+): boolean {
   if (ctx.repairsWeight >= repairsMaxOf(ctx.view)) {
     backlog.inAll += 1;
     return true;
@@ -84,8 +89,8 @@ function staysQueued(ctx: PlanContext, shardId: ShardId, { busyHosts }: RepairQu
 function openWanted(
   ctx: PlanContext,
   pass: ShardCheckResult,
-  checks: ShardChecks,
-  backlog: Backlog,
+  checks: ShardChecker,
+  backlog: RepairBacklog,
 ): PlannedAction | undefined {
   const { wantedOperation, facts, status } = pass;
   if (wantedOperation === undefined || facts === undefined) return undefined;
@@ -126,6 +131,6 @@ function openWanted(
   setStatus({ doing: `opening ${built.kind}: ${reason}` });
   const { lineage, configChangeIndex: cci } = facts.membership;
   const base = { operation: built.kind, shardId, reason, steps: built.steps };
-  const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
+  const command: MasterCommand = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
   return buildCommitAction(shardId, command, reason);
 }

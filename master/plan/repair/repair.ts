@@ -15,37 +15,37 @@ import type { OperationKind, OperationStep, ReplicaLocation, StepKind } from "..
 import type { PlanContext } from "../context.js";
 import {
   type EvictionReason,
-  isUnhealthy,
-  isUnreliable,
+  isMemberUnhealthy,
+  isMemberVoteUnreliable,
   type MemberFacts,
   mayRemoveBeforeReplacement,
 } from "../member-facts.js";
 import {
   compareRanks,
   findBrokenPlacementRule,
-  type Placement,
   type PlacementFailure,
   type PlacementRequest,
+  type PlacementResult,
   placeReplica,
   sharedDomainScore,
   spreadCost,
 } from "../placement/placement.js";
 import { hostsWithReplicaOf, remainingVoterHosts, type ShardFacts } from "../shard-facts.js";
-import { createFindingNote, NO_WAITS, type Wait } from "../waits.js";
+import { createFindingNote, NO_WAITS, type WaitReason } from "../waits.js";
 import { canReuseOldMemberHost } from "./bad-target.js";
 import { hostsCrashedByShard } from "./crash-spread.js";
-import { retryDelayMs } from "./host-requests.js";
+import { stepRetryDelayMs } from "./host-requests.js";
 import type { BuiltOperation, UnplacedOperation, WantedOperation } from "./operation-outcome.js";
 import { hasDivergedLeader } from "./quarantine.js";
 import { checkQuorumForStep } from "./quorum-guard.js";
 import { lostVotingMembers, promotionRaisesQuorum } from "./replacement.js";
-import { restartInPlace } from "./stalled.js";
+import { planStalledMemberRestart } from "./stalled.js";
 
 /** What the repair checks have decided for a shard: the operation that it needs, or why none is opened now. */
 export type RepairDecision =
   | { readonly wantedOperation: WantedOperation }
   /** Why a needed operation cannot be opened now. The list is empty if the shard needs no operation. */
-  | { readonly waiting: readonly Wait[] };
+  | { readonly waiting: readonly WaitReason[] };
 
 const NOTHING: RepairDecision = { waiting: NO_WAITS };
 
@@ -109,7 +109,7 @@ function addMissingVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | 
  */
 function replaceEvictedVoter(ctx: PlanContext, facts: ShardFacts): RepairDecision | undefined {
   const evicted =
-    facts.voters.find((m) => m.eviction !== undefined && isUnhealthy(m)) ??
+    facts.voters.find((m) => m.eviction !== undefined && isMemberUnhealthy(m)) ??
     facts.voters.find((m) => m.eviction !== undefined);
   return evicted && replaceOrRemove(ctx, facts, evicted, `leaving ${describe(evicted)}`);
 }
@@ -199,7 +199,7 @@ function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefine
     const leads = facts.leader?.info.replicaId === m.replicaId ? 1 : 0;
     return [
       m.live ? 1 : 0,
-      isUnhealthy(m) ? 0 : 1,
+      isMemberUnhealthy(m) ? 0 : 1,
       leads,
       -sharedDomainScore(ctx, m.hostId, others),
       -ctx.replicaCount(m.hostId),
@@ -231,7 +231,7 @@ function adding(ctx: PlanContext, facts: ShardFacts, need: Need): RepairDecision
 }
 
 /** Returns why no member may be added now. */
-function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): Wait | undefined {
+function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): WaitReason | undefined {
   const refusal = checkQuorumForStep(facts, { kind: kind === "addWitness" ? "addWitness" : "addNonVoting" });
   if (refusal !== undefined) return { ...refusal, blocked: "add" };
   // The new member would get its state from this leader.
@@ -241,7 +241,7 @@ function checkCanAdd(ctx: PlanContext, facts: ShardFacts, kind: OperationKind): 
   if (hostIds.length > 0) return { kind: "crashesFollow", hostIds };
   const { failure, shardId } = facts.shard;
   if (failure === undefined) return undefined;
-  if (ctx.memory.shard(shardId).hasLasted("retryDelay", retryDelayMs(ctx, failure.count), failure.count))
+  if (ctx.memory.shard(shardId).hasLasted("retryDelay", stepRetryDelayMs(ctx, failure.count), failure.count))
     return undefined;
   return { kind: "retryDelay", operationId: failure.operationId, reason: failure.reason };
 }
@@ -254,7 +254,7 @@ function reuseNonVoter(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOp
   const { oldMember } = need;
   // If the spec asks for a non-voting member, promoting that member means adding another one afterwards. The extra work
   // is worth it only in an emergency.
-  const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isUnreliable(oldMember));
+  const needsQuickReplacement = oldMember !== undefined && (oldMember.lost || isMemberVoteUnreliable(oldMember));
   const reused =
     findReusableNonVoter(facts) ?? (needsQuickReplacement ? chooseNonVoterToPromote(ctx, facts, oldMember) : undefined);
   return reused && buildAddition(facts, need, placeOf(facts, reused));
@@ -272,11 +272,11 @@ function addOnNewHost(ctx: PlanContext, facts: ShardFacts, need: Need): BuiltOpe
   return buildAddition(facts, need, placement.place);
 }
 
-function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): Placement {
+function chooseHost(ctx: PlanContext, facts: ShardFacts, need: Need): PlacementResult {
   const { shardId, spec, failure } = facts.shard;
   const { oldMember } = need;
   // While the old member still serves, as in a drain, a good spread matters more than speed.
-  const waitsForBetterSpread = oldMember?.live === true && !isUnhealthy(oldMember);
+  const waitsForBetterSpread = oldMember?.live === true && !isMemberUnhealthy(oldMember);
   return placeFirst(ctx, facts, {
     role: roleOf(need),
     shardId,
@@ -303,7 +303,7 @@ function fallBackWithoutHost(
   if (unplaced.temporary || oldMember === undefined) return unplaced;
   // A restart may fix a stalled replica, but not damaged data.
   if (oldMember.trouble !== undefined && oldMember.trouble.kind !== "damaged") {
-    const { action, wait } = restartInPlace(ctx, facts, oldMember);
+    const { action, wait } = planStalledMemberRestart(ctx, facts, oldMember);
     return { ...unplaced, waits: [...unplaced.waits, wait], instead: action };
   }
   return canRemoveFirst(facts, oldMember) ? buildRemoval(facts, oldMember) : unplaced;
@@ -328,9 +328,9 @@ function buildRemoval(facts: ShardFacts, member: MemberFacts): BuiltOperation {
  * hosts. For a non-voting member, this function tries each missing member in turn, so that one group without suitable
  * hosts does not block the other groups.
  */
-function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): Placement {
+function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): PlacementResult {
   const slots = request.role === "nonVoting" ? facts.nonVoterSlots.missing : [];
-  let first: Placement | undefined;
+  let first: PlacementResult | undefined;
   for (const slot of slots) {
     const placement = placeReplica(ctx, { ...request, slot });
     if ("place" in placement) return placement;

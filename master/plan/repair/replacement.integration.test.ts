@@ -8,9 +8,9 @@ import { LONG_MS, settled } from "../../../test/sim/planner/balance-kit.js";
 import { CONFIG } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, TIMING, World } from "../../../test/sim/planner/planner-world.js";
 import { type Operation, type OperationKind, type ShardSpec, type StepKind, stepTargetOf } from "../../db/index.js";
-import { waitsText } from "../wait-text.js";
+import { describeWaitReasons } from "../wait-text.js";
 import { buildAdditionSteps } from "./repair.js";
-import { checkNotHalfReplaced } from "./replacement.js";
+import { checkOperationCancelable } from "./replacement.js";
 
 function ready(spec: Partial<ShardSpec> = {}): World {
   const world = World.ready(10, [spec]);
@@ -107,7 +107,10 @@ test("a lost voter stays while its replacement is not live", () => {
   world.lose = () => false;
   world.run(1_000);
   assert.ok(followers(world).includes(lost));
-  assert.match(waitsText(world.lastPlan?.shards[0]?.waits ?? []), /the new replica \d+ is down or has not caught up/);
+  assert.match(
+    describeWaitReasons(world.lastPlan?.shards[0]?.waits ?? []),
+    /the new replica \d+ is down or has not caught up/,
+  );
   settled(world);
 });
 
@@ -141,9 +144,9 @@ test("a replacement can be canceled until the lost voter is removed", () => {
   const world = ready();
   kill(world, followers(world)[0]);
   const { operationId } = reach(world, "remove");
-  checkNotHalfReplaced(world.state.view(), operationId);
+  checkOperationCancelable(world.state.view(), operationId);
   reach(world, "promote");
-  assert.throws(() => checkNotHalfReplaced(world.state.view(), operationId), { code: "DL_ERR_REJECTED" });
+  assert.throws(() => checkOperationCancelable(world.state.view(), operationId), { code: "DL_ERR_REJECTED" });
 });
 
 test("a new member whose snapshot may come from a diverged leader never votes, even at the last steps", () => {

@@ -16,7 +16,7 @@ import { type MasterView, type Operation, type OperationStep, type StepKind, ste
 import type { PlanContext } from "../context.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
-import type { Wait } from "../waits.js";
+import type { WaitReason } from "../waits.js";
 import { whyCannotReplaceYet } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
@@ -28,12 +28,12 @@ export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolea
  * Returns either the step to take now, or what the operation waits for. The step to take may differ from the recorded
  * step, `current`.
  */
-export function stepToTake(
+export function chooseReplacementStep(
   ctx: PlanContext,
   facts: ShardFacts,
   operation: Operation,
   current: OperationStep,
-): OperationStep | { readonly wait: Wait } {
+): OperationStep | { readonly wait: WaitReason } {
   if (current.kind !== "promote" && current.kind !== "remove") return current;
   const memberOf = (kind: StepKind) =>
     facts.members.find((m) => m.replicaId === stepTargetOf(operation, kind)?.replicaId);
@@ -86,7 +86,7 @@ export function lostVotingMembers({ voters, witnesses, shard }: ShardFacts): rea
  * Throws DL_ERR_REJECTED if it is too late to cancel the operation: the old voter is removed, and without the promotion
  * the shard would be one voter short.
  */
-export function checkNotHalfReplaced(db: MasterView, operationId: number): void {
+export function checkOperationCancelable(db: MasterView, operationId: number): void {
   const operation = db.operations.get(operationId);
   if (operation === undefined) return;
   const [old, newMember] = [stepTargetOf(operation, "remove"), stepTargetOf(operation, "promote")];

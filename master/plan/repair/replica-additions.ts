@@ -41,7 +41,7 @@ const SAMPLE_AGE = 6;
 const AVOIDED_FIRST = 4;
 
 /** A summary of the recent and open operations that add a replica, and of what they show about their target hosts. */
-export class ReplicaAdditions {
+export class ReplicaAdditionSummary {
   readonly streams: Stream[] = [];
   readonly samples: Sample[] = [];
   /**

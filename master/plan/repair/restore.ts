@@ -13,16 +13,16 @@
 import { isAbandonedRestoreFailure, restoreSourceOf, STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import { type Command, NEW_REPLICA, type Operation } from "../../db/index.js";
+import { type MasterCommand, NEW_REPLICA_PLACEHOLDER_ID, type Operation } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
 import { hostsWithReplicaOf, type ShardFacts, shardFacts } from "../shard-facts.js";
 import type { PlanView } from "../types.js";
-import { waitsText } from "../wait-text.js";
-import { buildFinishAction, whyHostLost } from "./host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { describeWaitReasons } from "../wait-text.js";
+import { buildFinishAction, whyTargetHostLost } from "./host-requests.js";
+import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 import { requestCurrentStep } from "./operation-steps.js";
-import { assessShardLoss } from "./survivors.js";
+import { assessQuorumLoss } from "./survivors.js";
 
 /** Matches an export directory that can be stored in the reason of an operation: an absolute path without spaces. */
 export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
@@ -31,7 +31,7 @@ export const EXPORT_DIRECTORY_PATTERN = /^\/\S{1,299}$/;
 export interface RestorePlan {
   readonly hostId: HostId;
   /** The commands to propose. They cancel the shard's open operation, if there is one, and open the restore. */
-  readonly commands: readonly Command[];
+  readonly commands: readonly MasterCommand[];
   /** The silent hosts of former members. The restore declares these hosts lost. */
   readonly silentHosts: readonly HostId[];
   readonly warnings: readonly string[];
@@ -65,7 +65,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   if (before !== undefined && isRestore(before)) {
     throw new OpError("DL_ERR_OPERATION_OPEN", `operation ${before.operationId} is already restoring shard ${shardId}`);
   }
-  const loss = assessShardLoss(ctx, shard);
+  const loss = assessQuorumLoss(ctx, shard);
   if (!("code" in loss)) {
     const [{ replicaId, hostId } = { replicaId: 0, hostId: "" }] = loss.survivors;
     const what = `replica ${replicaId} on ${hostId} still has data of shard ${shardId}`;
@@ -78,16 +78,16 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   const withinLimits = placeReplica(ctx, request);
   const placement = "place" in withinLimits ? withinLimits : placeReplica(ctx, { ...request, mark: "none" });
   if (!("place" in placement))
-    throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${waitsText(placement.waits)}`);
+    throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${describeWaitReasons(placement.waits)}`);
   const dataSetId =
     hostId && !taken.has(hostId) && ctx.current.has(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
   if (hostId && dataSetId === undefined) {
     throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: host ${hostId} is silent, or has a former member`);
   }
   const place = hostId && dataSetId ? { hostId, dataSetId } : placement.place;
-  const steps = [{ kind: "goOnAlone", targets: [{ ...place, replicaId: NEW_REPLICA }] }] as const;
+  const steps = [{ kind: "goOnAlone", targets: [{ ...place, replicaId: NEW_REPLICA_PLACEHOLDER_ID }] }] as const;
   const { lineage, configChangeIndex: cci } = shard.confirmed;
-  const open: Command = {
+  const open: MasterCommand = {
     ...{ kind: "openOperation", operation: "makeUp", shardId, lineage, cci, atMs: view.wallClockMs },
     reason: STABLE_ERROR_PHRASES.restoreFrom(from) + why,
     steps: steps.map((step) => ({ ...step, expectedLineage: lineage, expectedCci: cci })),
@@ -102,7 +102,7 @@ export function planRestore(view: PlanView, { shardId, from, why, hostId }: Rest
   };
 }
 
-function endOf({ operationId, step: fromStep }: Operation, atMs: number): Command {
+function endOf({ operationId, step: fromStep }: Operation, atMs: number): MasterCommand {
   return { kind: "finishOperation", operationId, fromStep, state: "canceled", note: "the shard is restored", atMs };
 }
 
@@ -115,12 +115,12 @@ export function isRestore({ kind, steps }: Operation): boolean {
 }
 
 /** Decides what an open restore operation does next: it sends its request, waits, or ends. */
-export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
+export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationPassResult {
   const step = operation.steps[0];
   const target = step?.targets[0];
   const from = restoreSourceOf(operation.reason);
   if (step === undefined || target === undefined || from === "") {
-    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no export is named"), "");
+    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no export is named"), "");
   }
   const { replicaId, hostId } = target;
   const doing = `operation ${operation.operationId}: replica ${replicaId} on ${hostId} is restored from ${from}`;
@@ -128,23 +128,27 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "the shard was recovered in another way";
-    return outcomeWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return operationResultWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return outcomeWithWaits(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
+    return operationResultWithWaits(doing, ...ctx.restraints);
   const info = ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId);
-  const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
+  const lost = whyTargetHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
   if (lost !== undefined)
-    return outcomeWithAction(
+    return operationResultWithAction(
       buildFinishAction(ctx, operation, "failed", `${STABLE_ERROR_PHRASES.copyGivenUp}${lost}; restore again`),
       doing,
     );
-  if (!ctx.current.has(hostId)) return outcomeWithWaits(doing, { kind: "targetSilent", hostId });
-  if (info !== undefined) return outcomeWithWaits(doing, { kind: "firstElection" });
-  const loss = assessShardLoss(ctx, facts.shard);
+  if (!ctx.current.has(hostId)) return operationResultWithWaits(doing, { kind: "targetSilent", hostId });
+  if (info !== undefined) return operationResultWithWaits(doing, { kind: "firstElection" });
+  const loss = assessQuorumLoss(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
-    return outcomeWithAction(buildFinishAction(ctx, operation, "canceled", "a member with data is back"), doing);
+    return operationResultWithAction(
+      buildFinishAction(ctx, operation, "canceled", "a member with data is back"),
+      doing,
+    );
   }
-  if (loss.allLost === undefined) return outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
+  if (loss.allLost === undefined) return operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   // An earlier, abandoned restore may have created its replica after all, and that replica's host may return. Skip one
   // lineage number per failure, so that the old and the new replica never share a lineage.
   const { failure } = facts.shard;

@@ -13,8 +13,8 @@ import type { Operation, ReplicaLocation, ShardRecord } from "../../db/index.js"
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
-import { waitsText } from "../wait-text.js";
-import type { InitialMember, InitialMemberState, Wait } from "../waits.js";
+import { describeWaitReasons } from "../wait-text.js";
+import type { InitialMemberState, PendingInitialMember, WaitReason } from "../waits.js";
 import {
   buildAdvanceAction,
   buildFinishAction,
@@ -22,13 +22,13 @@ import {
   hasAttemptExpired,
   stepRequestId,
 } from "./host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 
 type Readiness =
   | { readonly ready: "running" }
   | { readonly ready: "askable" | "waiting" | "unable"; readonly state: InitialMemberState };
 
-export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: Operation): OperationOutcome {
+export function continueShardCreation(ctx: PlanContext, shard: ShardRecord, operation: Operation): OperationPassResult {
   const leader = ctx.current.leaderOf(shard.shardId);
   const doing = `operation ${operation.operationId} create: starting ${pluralize(shard.bootstrap.length, "initial member")}`;
   const all = shard.bootstrap.map((place) => ({ place, ...readiness(ctx, shard, place, leader) }));
@@ -38,22 +38,23 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
     .filter((m) => m.ready === "running" && ctx.whyIsolated(m.place.hostId) !== "")
     .map(({ place }) => ({ place, state: { kind: "isolated", evidence: ctx.whyIsolated(place.hostId) } as const }));
   const members = [...missing, ...apart].map(
-    ({ place: { replicaId, hostId }, state }): InitialMember => ({ replicaId, hostId, state }),
+    ({ place: { replicaId, hostId }, state }): PendingInitialMember => ({ replicaId, hostId, state }),
   );
-  const waits: Wait[] = members.length === 0 ? [] : [{ kind: "initialMembers", members, isHopeless: false }];
+  const waits: WaitReason[] = members.length === 0 ? [] : [{ kind: "initialMembers", members, isHopeless: false }];
   if (shard.confirmed !== undefined && leader !== undefined && missing.every((m) => m.ready === "unable")) {
-    const note = missing.length === 0 ? "all initial members run" : `started; to be replaced: ${waitsText(waits)}`;
-    return outcomeWithAction(buildFinishAction(ctx, operation, "done", note), doing);
+    const note =
+      missing.length === 0 ? "all initial members run" : `started; to be replaced: ${describeWaitReasons(waits)}`;
+    return operationResultWithAction(buildFinishAction(ctx, operation, "done", note), doing);
   }
   const askable = missing.filter((m) => m.ready === "askable");
   if (askable.length === 0) {
     if (isHopeless(shard, members.length))
-      return outcomeWithWaits(doing, { kind: "initialMembers", members, isHopeless: true });
-    return outcomeWithWaits(doing, ...waits);
+      return operationResultWithWaits(doing, { kind: "initialMembers", members, isHopeless: true });
+    return operationResultWithWaits(doing, ...waits);
   }
   if (hasAttemptExpired(ctx, operation)) {
-    const note = `not all are running yet (${waitsText(waits)}), trying again`;
-    return outcomeWithAction(
+    const note = `not all are running yet (${describeWaitReasons(waits)}), trying again`;
+    return operationResultWithAction(
       buildAdvanceAction(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }),
       doing,
     );
@@ -71,7 +72,7 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
     if (request !== undefined) actions.push(request);
   }
   const refusals = askable.map((m) => ctx.view.refusals.get(stepRequestId(operation, m.place.replicaId)));
-  const saidNo = refusals.filter((r) => r !== undefined).map((result): Wait => ({ kind: "refused", result }));
+  const saidNo = refusals.filter((r) => r !== undefined).map((result): WaitReason => ({ kind: "refused", result }));
   return { actions, doing, waiting: [...saidNo, ...waits] };
 }
 

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../../test/sim/planner/planner-world.js";
-import { assessShardLossById, type ShardLoss } from "../index.js";
+import { assessQuorumLossById, type QuorumLossAssessment } from "../index.js";
 
 const LONG_MS = 600_000;
 
@@ -14,19 +14,19 @@ function holders(world: World): number[] {
   return [...(world.shards.get(1)?.membership.voters.values() ?? [])].map((hostId) => Number(hostId.slice(1)));
 }
 
-function lossOf(world: World): ShardLoss {
-  const found = assessShardLossById(world.view(), 1);
+function lossOf(world: World): QuorumLossAssessment {
+  const found = assessQuorumLossById(world.view(), 1);
   if ("code" in found) throw new Error(found.text);
   return found;
 }
 
 function refusal(world: World): string {
-  const found = assessShardLossById(world.view(), 1);
+  const found = assessQuorumLossById(world.view(), 1);
   return "code" in found ? `${found.code} ${found.text}` : "";
 }
 
 /** Does the same as the API, with the survivor at this position. */
-function recover(world: World, loss: ShardLoss, at = 0): number {
+function recover(world: World, loss: QuorumLossAssessment, at = 0): number {
   const survivor = loss.survivors[at];
   assert.ok(survivor !== undefined);
   const { lineage, configChangeIndex: cci } = loss.membership;

@@ -12,35 +12,36 @@ import type { Operation, ReplicaLocation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { ShardFacts } from "../shard-facts.js";
 import { buildFinishAction } from "./host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "./operation-outcome.js";
+import { type OperationPassResult, operationResultWithAction, operationResultWithWaits } from "./operation-outcome.js";
 import { requestCurrentStep } from "./operation-steps.js";
-import { assessShardLoss, hasMoreCompleteLog, type ShardLoss } from "./survivors.js";
+import { assessQuorumLoss, hasMoreCompleteLog, type QuorumLossAssessment } from "./survivors.js";
 
 /**
  * Plans the next step of an open recovery, in which one survivor becomes the only member of a shard without a quorum.
  */
-export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationOutcome {
+export function continueShardRecovery(ctx: PlanContext, facts: ShardFacts, operation: Operation): OperationPassResult {
   const step = operation.steps[0];
   const survivor = step?.targets[0];
   if (step === undefined || survivor === undefined)
-    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", "no survivor"), "");
+    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", "no survivor"), "");
   const { replicaId, hostId } = survivor;
   const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} continues alone`;
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);
     const note = isOurs ? `replica ${replicaId} leads, lineage ${lineage}` : "another survivor was chosen by hand";
-    return outcomeWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
+    return operationResultWithAction(buildFinishAction(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
-  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return outcomeWithWaits(doing, ...ctx.restraints);
+  if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "")
+    return operationResultWithWaits(doing, ...ctx.restraints);
   const info = ctx.current.has(hostId) ? ctx.view.reports.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
   if (info?.fault === "" && info.lineage > step.expectedLineage)
-    return outcomeWithWaits(doing, { kind: "firstElection" });
-  const loss = assessShardLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
+    return operationResultWithWaits(doing, { kind: "firstElection" });
+  const loss = assessQuorumLoss(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over
-      ? outcomeWithAction(buildFinishAction(ctx, operation, "canceled", loss.text), doing)
-      : outcomeWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
+      ? operationResultWithAction(buildFinishAction(ctx, operation, "canceled", loss.text), doing)
+      : operationResultWithWaits(doing, { kind: "lossUnproven", evidence: loss.text });
   }
   return requestRecovery({ ctx, facts, operation, doing }, survivor, loss);
 }
@@ -48,21 +49,21 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
 function requestRecovery(
   running: Parameters<typeof requestCurrentStep>[0],
   survivor: ReplicaLocation,
-  loss: ShardLoss,
-): OperationOutcome {
+  loss: QuorumLossAssessment,
+): OperationPassResult {
   const { ctx, operation, doing } = running;
   const { replicaId, hostId } = survivor;
   const chosen = loss.survivors.find((s) => s.replicaId === replicaId);
   const [best] = loss.survivors;
   if (chosen === undefined || best === undefined) {
-    return outcomeWithAction(
+    return operationResultWithAction(
       buildFinishAction(ctx, operation, "failed", `replica ${replicaId} is lost too: choose again`),
       doing,
     );
   }
   if (hasMoreCompleteLog(best, chosen)) {
     const note = `replica ${best.replicaId} on ${best.hostId} holds more now: choose again`;
-    return outcomeWithAction(buildFinishAction(ctx, operation, "failed", note), doing);
+    return operationResultWithAction(buildFinishAction(ctx, operation, "failed", note), doing);
   }
   const { lineage } = loss.membership;
   return requestCurrentStep(running, hostId, replicaId, {

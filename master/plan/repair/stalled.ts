@@ -11,35 +11,35 @@
  * - A replica is removed only after its replacement has applied the entry at which the old replica's trouble began.
  * - A replica is restarted only while the other members form a quorum without it.
  */
-import { troubleText } from "../../../shared/types/control.js";
+import { applyTroubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
 import { buildRetriedRequest } from "../housekeeping.js";
-import { makesNoProgress } from "../member-condition.js";
+import { isNotApplyingOrServing } from "../member-condition.js";
 import type { MemberFacts } from "../member-facts.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
-import { NO_WAITS, type Wait } from "../waits.js";
+import { NO_WAITS, type WaitReason } from "../waits.js";
 
 /**
  * True if the shard's leader makes no progress, so that it answers no client and would not apply a membership change.
  */
 export function isLeaderStalled({ leader }: ShardFacts): boolean {
-  return leader !== undefined && makesNoProgress({ trouble: leader.info.trouble });
+  return leader !== undefined && isNotApplyingOrServing({ trouble: leader.info.trouble });
 }
 
 /** Returns one line for each member that does not apply entries in time or has damaged data. */
 export function describeApplyTroubles(facts: ShardFacts | undefined): string[] {
   return (facts?.members ?? []).flatMap(({ replicaId, hostId, trouble }) =>
-    trouble === undefined ? [] : [`replica ${replicaId} on ${hostId} is ${troubleText(trouble)}`],
+    trouble === undefined ? [] : [`replica ${replicaId} on ${hostId} is ${applyTroubleText(trouble)}`],
   );
 }
 
 /**
- * Returns a `Wait` (an explanation for the status) about members whose `trouble` is set. The `Wait` tells the operator
- * after how long such a member has to leave the shard. The result is empty if there is no such member. A member is
- * ignored if it is "stuck", if it keeps serving despite damaged data, or if it already has to leave.
+ * Returns a `WaitReason` (an explanation for the status) about members whose `trouble` is set. The `WaitReason` tells
+ * the operator after how long such a member has to leave the shard. The result is empty if there is no such member. A
+ * member is ignored if it is "stuck", if it keeps serving despite damaged data, or if it already has to leave.
  */
-export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly Wait[] {
+export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | undefined): readonly WaitReason[] {
   const isWaitedFor = facts?.members.some(
     ({ trouble, eviction }) => trouble && trouble.kind !== "stuck" && !trouble.servesOn && eviction === undefined,
   );
@@ -50,27 +50,27 @@ export function replacementGraceWaits(ctx: PlanContext, facts: ShardFacts | unde
  * Returns why the new member cannot replace the old member yet, or undefined if the new member is ready. The new member
  * must first apply the entry at which the old member's `trouble` began, and must itself be making progress.
  */
-export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): Wait | undefined {
-  if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !makesNoProgress(newMember)))
+export function whyCannotReplaceYet(newMember: MemberFacts, { trouble }: MemberFacts): WaitReason | undefined {
+  if (trouble === undefined || (newMember.applied >= trouble.lastIndex && !isNotApplyingOrServing(newMember)))
     return undefined;
   return { kind: "newcomerNotApplied", replicaId: newMember.replicaId, index: trouble.lastIndex };
 }
 
 /**
- * The result of `restartInPlace`: the request to the member's host, if one is sent now, and the explanation for the
- * status.
+ * The result of `planStalledMemberRestart`: the request to the member's host, if one is sent now, and the explanation
+ * for the status.
  */
-export interface Restart {
+export interface MemberRestartPlan {
   readonly action: PlannedAction | undefined;
   /** The explanation for the status. It says what is done instead of a replacement, or what an operator can do. */
-  readonly wait: Wait;
+  readonly wait: WaitReason;
 }
 
 /**
  * Restarts a stalled member, provided that the restart is safe. This is for a member that no other host can replace.
  * The member keeps its log and its votes.
  */
-export function restartInPlace(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): Restart {
+export function planStalledMemberRestart(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): MemberRestartPlan {
   const { replicaId, hostId, trouble, live } = member;
   const wait = { kind: "stalledRestart", replicaId, hostId } as const;
   if (trouble?.kind !== "stalled" || !trouble.canRestart)

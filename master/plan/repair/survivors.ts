@@ -24,7 +24,7 @@ import type { PlanView } from "../types.js";
 import { isFollowedByReportingVoter, replicaFromApiProbe } from "../verdict.js";
 
 /** A member whose data is available. */
-export interface Survivor {
+export interface SurvivingMember {
   readonly replicaId: ReplicaId;
   readonly hostId: HostId;
   readonly dataSetId: DataSetId;
@@ -49,13 +49,13 @@ export interface LostMember {
 /**
  * The state of a shard that has lost its quorum: which members survive, which are lost, and whether writes may be lost.
  */
-export interface ShardLoss {
+export interface QuorumLossAssessment {
   readonly shardId: ShardId;
   readonly name: string;
   /** The newest membership that a surviving member has applied. */
   readonly membership: Membership;
   /** The members that have data. The member with the most complete log comes first. The list is never empty. */
-  readonly survivors: readonly Survivor[];
+  readonly survivors: readonly SurvivingMember[];
   readonly lost: readonly LostMember[];
   /** True if a write may have been acknowledged without any survivor having it. */
   readonly mayLose: boolean;
@@ -92,15 +92,23 @@ export function silentMemberHosts({ db, detector, reports }: PlanView, shardId: 
  * Determines the survivors and the lost members of a shard without a quorum, or returns why no recovery can start.
  * `givenUp` contains the hosts that the operator abandons even if they still run.
  */
-export function assessShardLossById(view: PlanView, shardId: ShardId, givenUp = NOBODY): ShardLoss | RecoveryRefusal {
+export function assessQuorumLossById(
+  view: PlanView,
+  shardId: ShardId,
+  givenUp = NOBODY,
+): QuorumLossAssessment | RecoveryRefusal {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone) {
     return { code: "DL_ERR_SHARD_NOT_FOUND", text: `shard ${shardId} is not known, or deleted`, over: true };
   }
-  return assessShardLoss(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
+  return assessQuorumLoss(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
 }
 
-export function assessShardLoss(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): ShardLoss | RecoveryRefusal {
+export function assessQuorumLoss(
+  ctx: PlanContext,
+  shard: ShardRecord,
+  givenUp = NOBODY,
+): QuorumLossAssessment | RecoveryRefusal {
   const { shardId, spec } = shard;
   const membership = newestMembership(ctx, shard);
   const no = (text: string, over = false): RecoveryRefusal => {
@@ -142,7 +150,7 @@ export function assessShardLoss(ctx: PlanContext, shard: ShardRecord, givenUp = 
 }
 
 /** Orders survivors by the most complete log first, then voters before non-voting members, then by lower id. */
-function compareSurvivors(a: Survivor, b: Survivor): number {
+function compareSurvivors(a: SurvivingMember, b: SurvivingMember): number {
   return (
     b.logEnd.term - a.logEnd.term ||
     b.logEnd.index - a.logEnd.index ||
@@ -155,7 +163,7 @@ function compareSurvivors(a: Survivor, b: Survivor): number {
  * True if the log of `a` is more up to date than the log of `b`, as in a Raft election. `a` then has entries that `b`
  * does not have.
  */
-export function hasMoreCompleteLog({ logEnd: a }: Survivor, { logEnd: b }: Survivor): boolean {
+export function hasMoreCompleteLog({ logEnd: a }: SurvivingMember, { logEnd: b }: SurvivingMember): boolean {
   return a.term > b.term || (a.term === b.term && a.index > b.index);
 }
 
@@ -181,7 +189,7 @@ interface MemberStatus {
   readonly member: MemberFacts;
   readonly state: "here" | "lost" | "unsure";
   readonly why: string;
-  readonly survivor?: Survivor;
+  readonly survivor?: SurvivingMember;
   readonly lost?: LostMember;
 }
 

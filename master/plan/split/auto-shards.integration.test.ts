@@ -5,8 +5,8 @@ import { WorldHost } from "../../../test/sim/planner/planner-data-plane.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
 import type { KeyspaceRecord, ShardSpec } from "../../db/index.js";
 import { PlanContext } from "../context.js";
-import { waitsText } from "../wait-text.js";
-import { type AutoSplit, chooseAutoSplit, firstShardCount } from "./auto-shards.js";
+import { describeWaitReasons } from "../wait-text.js";
+import { type AutoSplit, chooseAutoSplit, initialShardCount } from "./auto-shards.js";
 
 const MB = 1_000_000;
 
@@ -33,12 +33,12 @@ function ask(world: World, change: Partial<KeyspaceRecord> = {}): AutoSplit | un
 function waiting(world: World): string {
   const answer = ask(world);
   assert.ok(answer !== undefined && "kind" in answer, JSON.stringify(answer));
-  return waitsText([answer]);
+  return describeWaitReasons([answer]);
 }
 
 test("a keyspace begins with one shard for each host that can lead one", () => {
   const world = World.ready(6, [], (i) => ({ disk: i <= 4 ? "ssd" : "hdd", zone: i <= 2 ? "a" : "b" }));
-  const count = (spec: Partial<ShardSpec>): number => firstShardCount(world.view(), specOf(spec));
+  const count = (spec: Partial<ShardSpec>): number => initialShardCount(world.view(), specOf(spec));
   assert.equal(count({}), 6);
   assert.equal(count({ placement: ["member=3;disk=ssd"] }), 4);
   assert.equal(count({ placement: ["leader=zone=a"] }), 2);

@@ -16,7 +16,7 @@
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { storageOf } from "../../../shared/types/storage.js";
+import { storageOfApp } from "../../../shared/types/storage.js";
 import {
   growthSettingsOf,
   type HostRecord,
@@ -24,22 +24,28 @@ import {
   type ShardSpec,
   slotRangesOfKeyspace,
 } from "../../db/index.js";
-import { HOST_STATES } from "../../detect/index.js";
+import { HOST_STATE_TRAITS } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
 import { findBrokenPlacementRule } from "../placement/placement.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
 import type { PlanView } from "../types.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
-import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX, splitWeightOf } from "./pause.js";
+import {
+  describeSplitPause,
+  describeSplitSize,
+  effectiveSplitBytes,
+  expectedPauseMs,
+  SPLIT_PAUSE_MS_MAX,
+} from "./pause.js";
 
 /**
- * The weight (a size in bytes, see `splitWeightOf` in pause.ts) at which a shard is split automatically. This threshold
- * is well below 64 MiB, because a reported size may be too low by a quarter. The margin ensures that the split happens
- * before the shard really reaches 64 MiB.
+ * The weight (a size in bytes, see `effectiveSplitBytes` in pause.ts) at which a shard is split automatically. This
+ * threshold is well below 64 MiB, because a reported size may be too low by a quarter. The margin ensures that the
+ * split happens before the shard really reaches 64 MiB.
  */
 export const AUTO_SPLIT_BYTES = 50_000_000;
 /**
- * Operators are warned about shards of at least this weight (a size in bytes, see `splitWeightOf` in pause.ts).
+ * Operators are warned about shards of at least this weight (a size in bytes, see `effectiveSplitBytes` in pause.ts).
  * `--shards auto` splits shards before they reach this weight. At nearly twice this weight, a split pauses the shard
  * for so long that the split needs the operator's consent.
  */
@@ -70,7 +76,7 @@ interface Wish {
 }
 
 /** The number of shards with which a keyspace begins: one for each host that can lead a shard. */
-export function firstShardCount(view: PlanView, spec: ShardSpec): number {
+export function initialShardCount(view: PlanView, spec: ShardSpec): number {
   const hosts = hostsFor(new PlanContext(view, view.detector.effectiveMs, 0), spec);
   return Math.min(SHARDS_MAX, Math.max(1, hosts.length));
 }
@@ -127,10 +133,10 @@ export function largeShardWarnings(view: PlanView): { readonly count: number; re
     const [largest] = large;
     if (largest === undefined) return [];
     const { shardId, load } = largest.part;
-    const pauseMs = expectedPauseMs(load, storageOf(spec.app));
+    const pauseMs = expectedPauseMs(load, storageOfApp(spec.app));
     const others = large.length === 1 ? "" : ` (${large.length} shards are large)`;
     const command = `drumline shard split ${shardId}${pauseMs > SPLIT_PAUSE_MS_MAX ? " --allow-pause" : ""}`;
-    const pause = `a split pauses it for ${pauseText(pauseMs)}`;
+    const pause = `a split pauses it for ${describeSplitPause(pauseMs)}`;
     return { count: large.length, line: `keyspace ${name}: ${largest.reason}${others}; ${pause}: ${command}` };
   });
 }
@@ -142,7 +148,7 @@ function partsOf(ctx: PlanContext, keyspace: KeyspaceRecord): Part[] {
       shardId,
       slots: lastSlot - firstSlot + 1,
       load,
-      weight: splitWeightOf(load, storageOf(keyspace.spec.app)),
+      weight: effectiveSplitBytes(load, storageOfApp(keyspace.spec.app)),
     };
   });
 }
@@ -154,7 +160,7 @@ function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Par
   large.sort((a, b) => b.weight - a.weight);
   const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
   return large.map((part) => {
-    const reason = `shard ${part.shardId} has grown to ${describeSplitSize(part.load, storageOf(keyspace.spec.app))}`;
+    const reason = `shard ${part.shardId} has grown to ${describeSplitSize(part.load, storageOfApp(keyspace.spec.app))}`;
     return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
   });
 }
@@ -224,7 +230,7 @@ function whyNotThis(ctx: PlanContext, keyspace: KeyspaceRecord, part: Part): Spl
 }
 
 function whyTooLong({ spec }: KeyspaceRecord, { shardId, load }: Part): SplitObstacle | undefined {
-  const pauseMs = expectedPauseMs(load, storageOf(spec.app));
+  const pauseMs = expectedPauseMs(load, storageOfApp(spec.app));
   return pauseMs <= SPLIT_PAUSE_MS_MAX ? undefined : { kind: "oversized", shardId, pauseMs };
 }
 
@@ -234,7 +240,7 @@ function whyNotNow(ctx: PlanContext): SplitObstacle | undefined {
   if (!ctx.mayPlan || detector.mode !== "normal") return { kind: "mode", restraint: ctx.restraints[0] };
   for (const { hostId, removed } of ctx.hosts) {
     const state = ctx.host(hostId)?.state ?? "Unknown";
-    if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !HOST_STATES[state].allowsBalancing)
+    if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !HOST_STATE_TRAITS[state].allowsBalancing)
       return { kind: "hostAway", hostId, state };
   }
   return ctx.repairsOpen > 0 ? { kind: "repairs" } : undefined;

@@ -6,12 +6,12 @@
 
 import { bytesText } from "../../../shared/text/size-text.js";
 import type { ShardLoad } from "../../../shared/types/control.js";
-import { HEAP_SHARES } from "../../../shared/types/heap.js";
+import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 import type { HostId } from "../../../shared/types/ids.js";
-import { type ObjectStorage, storageOf } from "../../../shared/types/storage.js";
-import { openSplits, type SplitRecord } from "../../db/index.js";
+import { type ObjectStorage, storageOfApp } from "../../../shared/types/storage.js";
+import { listOpenSplits, type SplitRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { DISK, HEAP } from "../placement/resources.js";
+import { DISK_RESOURCE, HEAP_RESOURCE } from "../placement/resources.js";
 
 /**
  * The disk space that the children need, as a multiple of the parent's size. On-disk children need twice the parent's
@@ -53,10 +53,11 @@ export function whyNoCapacityForSplit(
     `${bytesText(Math.max(0, free))} of free ${what}, and the new shards may need ${bytesText(needed)}`;
   if (load.diskFull) return "a full disk";
   const reported =
-    DISK.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
+    DISK_RESOURCE.gaugeOf(load) === undefined ? Number.POSITIVE_INFINITY : (load.dataFreeBytes ?? load.diskFreeBytes);
   // Two splits must not count on the same free space.
   const freeBytes =
-    reported - (splitPreparingOnHost(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK));
+    reported -
+    (findSplitPreparingOnHost(ctx, hostId) === undefined ? 0 : ctx.capacity.comingBytes(hostId, DISK_RESOURCE));
   const { sizeBytes = 0, heapBytes = 0, workBytes = 0, copiedBytes = 0 } = parent ?? {};
   // For an on-disk shard, `sizeBytes` already includes `workBytes`.
   const diskBytes = DISK_FACTOR[storage] * (sizeBytes + copiedBytes + (storage === "memory" ? workBytes : 0));
@@ -69,7 +70,7 @@ export function whyNoCapacityForSplit(
   const needed = storage === "memory" ? inMemory + copiedBytes : MIRROR_FACTOR * (workBytes + copiedBytes);
   const freeHeap = Math.max(
     0,
-    HEAP_SHARES.full * heapLimitBytes - heapLiveBytes - ctx.capacity.comingBytes(hostId, HEAP),
+    HEAP_USE_THRESHOLDS.full * heapLimitBytes - heapLiveBytes - ctx.capacity.comingBytes(hostId, HEAP_RESOURCE),
   );
   if (freeHeap < needed) return `${lack("heap", freeHeap, needed)}: raise its --max-old-space-size`;
   if (copiedBytes === 0 || held.copiedBytes + copiedBytes <= COPIED_SHARE * (freeHeap + held.copiedBytes))
@@ -79,8 +80,8 @@ export function whyNoCapacityForSplit(
 }
 
 /** If the host is currently creating the child shards of a split, returns that split. */
-export function splitPreparingOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
-  return openSplits(view.db).find(
+export function findSplitPreparingOnHost({ view }: PlanContext, hostId: HostId): SplitRecord | undefined {
+  return listOpenSplits(view.db).find(
     ({ stage, children }) => stage === "preparing" && children[0]?.places.some((place) => place.hostId === hostId),
   );
 }
@@ -95,7 +96,7 @@ function heldBy({ view: { reports }, current }: PlanContext, hostId: HostId) {
     const info = current.leaderOf(shardId)?.info;
     // Skip a shard that a split has just retired, because it still reports its earlier load.
     if (info?.split === undefined || info.split.phase === "retired") continue;
-    if (storageOf(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
+    if (storageOfApp(info.app) === "memory") held.memoryBytes += info.load?.sizeBytes ?? 0;
     held.copiedBytes += info.load?.copiedBytes ?? 0;
   }
   return held;

@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ClusterInfo, HostLoad, ShardLoad, SplitReport } from "../../../shared/types/control.js";
 import { specOf, World } from "../../../test/sim/planner/planner-world.js";
-import type { Command } from "../../db/index.js";
+import type { MasterCommand } from "../../db/index.js";
 import type { ReportView } from "../../detect/index.js";
 import { PlanContext } from "../context.js";
-import { forecastGrowth, type PlanView, plan, planRequestedSplit } from "../index.js";
-import { waitsText } from "../wait-text.js";
+import { forecastGrowth, type PlanView, planRequestedSplit, runPlanningPass } from "../index.js";
+import { describeWaitReasons } from "../wait-text.js";
 import { whyNoCapacityForSplit } from "./capacity.js";
 
 const MB = 1_000_000;
@@ -66,14 +66,14 @@ class Growing {
   /** Commits what a plan records, `afterMs` after the last report. Returns its actions and reasons as text. */
   step(afterMs = 0): string {
     const view = this.seen();
-    const { actions, notDone, memory } = plan(view, view.detector.effectiveMs + afterMs, 1);
+    const { actions, notDone, memory } = runPlanningPass(view, view.detector.effectiveMs + afterMs, 1);
     this.view = { ...this.view, memory };
-    const commands = actions.flatMap((action): Command[] => (action.kind === "commit" ? [action.command] : []));
+    const commands = actions.flatMap((action): MasterCommand[] => (action.kind === "commit" ? [action.command] : []));
     for (const command of commands) this.world.commit(command);
     const kinds = actions.map((action) =>
       action.kind === "commit" ? action.command.kind : action.request.action.kind,
     );
-    return kinds.length > 0 ? kinds.join(" ") : notDone.map(({ waits }) => waitsText(waits)).join("; ");
+    return kinds.length > 0 ? kinds.join(" ") : notDone.map(({ waits }) => describeWaitReasons(waits)).join("; ");
   }
 
   get lastNote(): string {
@@ -100,9 +100,11 @@ test("a split waits for what excludes it, and the masters say what that is", () 
     const g = new Growing();
     g.load = { diskSizeBytes: 1e12, diskFreeBytes: 1e12 };
     arrange(g);
-    const { notDone } = plan(g.seen(), g.world.view().detector.effectiveMs, 1);
+    const { notDone } = runPlanningPass(g.seen(), g.world.view().detector.effectiveMs, 1);
     assert.match(
-      waitsText(notDone.find(({ waits }) => waitsText(waits).startsWith("keyspace main is not split"))?.waits ?? []),
+      describeWaitReasons(
+        notDone.find(({ waits }) => describeWaitReasons(waits).startsWith("keyspace main is not split"))?.waits ?? [],
+      ),
       reason,
     );
   }

@@ -2,26 +2,26 @@
 import { backoffMs } from "../../../shared/backoff.js";
 import { pluralize } from "../../../shared/text/count.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { storageOf } from "../../../shared/types/storage.js";
-import { growthSettingsOf, type KeyspaceRecord, openSplits, slotRangesOfKeyspace } from "../../db/index.js";
+import { storageOfApp } from "../../../shared/types/storage.js";
+import { growthSettingsOf, type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { buildCommitAction } from "../repair/host-requests.js";
 import type { PlannedAction, PlanView } from "../types.js";
-import { waitText } from "../wait-text.js";
+import { describeWaitReason } from "../wait-text.js";
 import type { GrowthWait, SplitObstacle } from "../waits.js";
 import { chooseAutoSplit } from "./auto-shards.js";
 import { expectedPauseMs, secondsText } from "./pause.js";
 import {
-  keyspaceObstacle,
+  describeLongSplitPause,
+  findKeyspaceSplitObstacle,
   longPauseObstacle,
-  longPauseText,
   type PlannedSplit,
   planSplit,
   planSplitOrThrow,
   type RequestedSplit,
-  refusalOf,
   type SplitCandidate,
   type SplitRefusal,
+  toSplitRefusal,
 } from "./split-request.js";
 
 /** The backoff after an aborted split, as a multiple of `retryMs`. It doubles with each further abort. */
@@ -42,10 +42,10 @@ export interface GrowthPlan {
 }
 
 /** Plans the next split of each keyspace that needs more shards. At most one split begins per planning pass. */
-export function growKeyspaces(ctx: PlanContext): GrowthPlan {
+export function planKeyspaceGrowth(ctx: PlanContext): GrowthPlan {
   const actions: PlannedAction[] = [];
   const waits: GrowthWait[] = [];
-  const splitting = new Set(openSplits(ctx.view.db).map(({ keyspace }) => keyspace));
+  const splitting = new Set(listOpenSplits(ctx.view.db).map(({ keyspace }) => keyspace));
   for (const keyspace of ctx.view.db.keyspaces.values()) {
     const next = splitting.has(keyspace.name) ? undefined : nextSplit(ctx, keyspace);
     if (next === undefined) continue;
@@ -59,13 +59,15 @@ export function growKeyspaces(ctx: PlanContext): GrowthPlan {
 
 /** Describes the keyspace's split in progress, or why its next split waits. Returns "" if no split is wanted. */
 export function explainGrowth(view: PlanView, keyspace: KeyspaceRecord): string {
-  const open = openSplits(view.db).find((split) => split.keyspace === keyspace.name);
+  const open = listOpenSplits(view.db).find((split) => split.keyspace === keyspace.name);
   if (open?.stage === "aborted") return `operation ${open.splitId} was aborted, and shard ${open.shardId} is thawed`;
   if (open !== undefined) return `operation ${open.splitId} is splitting shard ${open.shardId}`;
   if (keyspace.growth === undefined) return "";
   const next = nextSplit(contextOf(view), keyspace);
   if (next === undefined) return "";
-  return "kind" in next ? waitText(next) : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
+  return "kind" in next
+    ? describeWaitReason(next)
+    : `shard ${next.command.shardId} is split next: ${next.command.reason}`;
 }
 
 /** Plans an operator's request to split one shard in half. Throws an OpError if the split cannot begin. */
@@ -88,18 +90,20 @@ export interface GrowthForecast {
 export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted: number | "auto"): GrowthForecast {
   const ctx = contextOf(view);
   const { name, ranges, spec } = keyspace;
-  const found = keyspaceObstacle(ctx, keyspace);
-  const obstacle = found && refusalOf(found);
+  const found = findKeyspaceSplitObstacle(ctx, keyspace);
+  const obstacle = found && toSplitRefusal(found);
   if (wanted === "auto") {
     const next = chooseAutoSplit(ctx, keyspace);
     const now =
-      next === undefined ? [] : ["kind" in next ? waitText(next) : `shard ${next.shardId} is split: ${next.reason}`];
+      next === undefined
+        ? []
+        : ["kind" in next ? describeWaitReason(next) : `shard ${next.shardId} is split: ${next.reason}`];
     return { obstacle, lines: [`the masters choose the number of shards of keyspace ${name}`, ...now], against: "" };
   }
   const [longest] = sharesOf(keyspace, wanted)
     .map(({ shardId }) => {
       const load = ctx.current.leaderOf(shardId)?.info.load;
-      return { shardId, pauseMs: expectedPauseMs(load, storageOf(spec.app)) };
+      return { shardId, pauseMs: expectedPauseMs(load, storageOfApp(spec.app)) };
     })
     .sort((a, b) => b.pauseMs - a.pauseMs);
   if (longest === undefined)
@@ -108,7 +112,7 @@ export function forecastGrowth(view: PlanView, keyspace: KeyspaceRecord, wanted:
     `keyspace ${name} grows from ${ranges.length} to ${pluralize(wanted, "shard")}, by one split at a time`,
     `calls of a shard wait while it is split, those of shard ${longest.shardId} longest: about ${secondsText(longest.pauseMs)}`,
   ];
-  return { obstacle, lines, against: longPauseText(longest.shardId, longest.pauseMs) };
+  return { obstacle, lines, against: describeLongSplitPause(longest.shardId, longest.pauseMs) };
 }
 
 function contextOf(view: PlanView): PlanContext {

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pauseText } from "./pause.js";
+import { describeSplitPause } from "./pause.js";
 
 test("a long pause is also estimated for busy hosts", () => {
   assert.deepEqual(
-    [2_600, 17_000].map((ms) => pauseText(ms).match(/[\d.]+/g)),
+    [2_600, 17_000].map((ms) => describeSplitPause(ms).match(/[\d.]+/g)),
     [["2.6"], ["17", "41"]],
   );
 });

@@ -25,14 +25,14 @@ const BUSY_FACTOR = 2.5;
  * Returns the weight of a shard: its size in bytes for the purpose of splitting. A shard with many small items weighs
  * more than its size, because it takes as long to split as a larger shard.
  */
-export function splitWeightOf(load: ShardLoad | undefined, storage: ObjectStorage): number {
+export function effectiveSplitBytes(load: ShardLoad | undefined, storage: ObjectStorage): number {
   return Math.max(load?.sizeBytes ?? 0, (load?.items ?? 0) * ITEM_BYTES[storage]);
 }
 
 /** Estimates for how long a split pauses the shard on hosts that are not busy. */
 export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStorage): number {
   const { workBytes = 0, copiedBytes = 0 } = load ?? {};
-  return FIXED_MS + Math.ceil((splitWeightOf(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
+  return FIXED_MS + Math.ceil((effectiveSplitBytes(load, storage) + workBytes + copiedBytes) / BYTES_PER_MS[storage]);
 }
 
 /**
@@ -40,18 +40,18 @@ export function expectedPauseMs(load: ShardLoad | undefined, storage: ObjectStor
  * if it exceeds `SPLIT_PAUSE_MS_MAX`, and is only for information. Whether an operator must consent to the split
  * depends on `expectedMs` alone.
  */
-export function pauseText(expectedMs: number): string {
+export function describeSplitPause(expectedMs: number): string {
   const busyMs = FIXED_MS + BUSY_FACTOR * (expectedMs - FIXED_MS);
   return `about ${secondsText(expectedMs)}${busyMs > SPLIT_PAUSE_MS_MAX ? `, or ${secondsText(busyMs)} on busy hosts` : ""}`;
 }
 
 /**
  * Returns a phrase that says how large a shard is, for a message about its split. The phrase gives the number of items
- * if that number determines how long the split takes (see `splitWeightOf`), and otherwise the size in bytes.
+ * if that number determines how long the split takes (see `effectiveSplitBytes`), and otherwise the size in bytes.
  */
 export function describeSplitSize(load: ShardLoad | undefined, storage: ObjectStorage): string {
   const { sizeBytes = 0, items = 0 } = load ?? {};
-  return splitWeightOf(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
+  return effectiveSplitBytes(load, storage) > sizeBytes ? `${items} objects, rows and tasks` : bytesText(sizeBytes);
 }
 
 /** Formats a duration in seconds, rounded up to one decimal. For example, 1,420 ms becomes "1.5 s". */

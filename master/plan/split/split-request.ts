@@ -2,26 +2,26 @@
  * Decides whether the split of a shard may begin now, and builds its command. Admin requests and automatic splits use
  * the same checks.
  */
-import { SLOTS } from "../../../shared/codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { type ErrorCode, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { storageOf } from "../../../shared/types/storage.js";
+import { storageOfApp } from "../../../shared/types/storage.js";
 import {
-  type Command,
   growthSettingsOf,
+  isFeatureEnabled,
   KEYSPACE_SHARDS_MAX,
   type KeyspaceRecord,
-  openSplits,
+  listOpenSplits,
+  type MasterCommand,
   type SlotBounds,
   slotRangesOfKeyspace,
-  supports,
 } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { applyShardRules } from "../shard-rules.js";
 import { splitObstacleText } from "../wait-text.js";
 import type { SplitObstacle } from "../waits.js";
-import { splitPreparingOnHost, whyNoCapacityForSplit } from "./capacity.js";
-import { describeSplitSize, expectedPauseMs, pauseText, SPLIT_PAUSE_MS_MAX } from "./pause.js";
+import { findSplitPreparingOnHost, whyNoCapacityForSplit } from "./capacity.js";
+import { describeSplitPause, describeSplitSize, expectedPauseMs, SPLIT_PAUSE_MS_MAX } from "./pause.js";
 
 /**
  * A split is aborted if it takes longer than `PAUSE_SLACK_MS` plus `PAUSES_MAX` times its expected pause. After an
@@ -47,7 +47,7 @@ export interface SplitRefusal {
 
 /** A split that may begin now: the command that begins it, and a description of its effects. */
 export interface PlannedSplit {
-  readonly command: Extract<Command, { readonly kind: "beginSplit" }>;
+  readonly command: Extract<MasterCommand, { readonly kind: "beginSplit" }>;
   readonly expectedPauseMs: number;
   /** Description of what will happen. */
   readonly lines: readonly string[];
@@ -70,11 +70,11 @@ export interface RequestedSplit extends Omit<PlannedSplit, "cautions"> {
  * Returns an obstacle that rules out splitting any shard of the keyspace, if there is one: the feature level is too
  * low, or the keyspace is of a kind that cannot be split.
  */
-export function keyspaceObstacle(
+export function findKeyspaceSplitObstacle(
   ctx: PlanContext,
   { name, isCopy, ranges }: KeyspaceRecord,
 ): SplitObstacle | undefined {
-  if (!supports(ctx.view.db, "beginSplit")) return { kind: "featureLevel" };
+  if (!isFeatureEnabled(ctx.view.db, "beginSplit")) return { kind: "featureLevel" };
   if (isCopy === true) return { kind: "isCopy", keyspace: name };
   const leaders = ranges.flatMap(({ shardId }) => ctx.current.leaderOf(shardId) ?? []);
   const other = leaders.find(({ info }) => info.split === undefined && !info.pending && info.fault === "");
@@ -88,7 +88,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
   const shard = db.shards.get(shardId);
   const [, slots] = slotRangesOfKeyspace(keyspace).find(([id]) => id === shardId) ?? [];
   if (shard?.confirmed === undefined || slots === undefined) return { kind: "creating", shardId };
-  const obstacle = keyspaceObstacle(ctx, keyspace) ?? whyNotNow(ctx, keyspace);
+  const obstacle = findKeyspaceSplitObstacle(ctx, keyspace) ?? whyNotNow(ctx, keyspace);
   if (obstacle !== undefined) return obstacle;
   if (slots.firstSlot === slots.lastSlot) return { kind: "oneSlot", shardId };
   const hold = ctx.holdOf(shard);
@@ -99,12 +99,12 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
   if (status.health !== "healthy" || leader?.split?.phase !== "open") {
     return { kind: "unhealthy", shardId, health: status.health, doing: status.doing, waits: status.waits };
   }
-  const storage = storageOf(shard.spec.app);
+  const storage = storageOfApp(shard.spec.app);
   const cautions: SplitObstacle[] = [];
   for (const { hostId } of facts?.members.filter(({ role }) => role !== "witness") ?? []) {
     const lack = whyNoCapacityForSplit(ctx, hostId, leader.load, storage);
     if (lack !== undefined) return { kind: "noRoom", shardId, hostId, evidence: lack };
-    const other = splitPreparingOnHost(ctx, hostId)?.shardId;
+    const other = findSplitPreparingOnHost(ctx, hostId)?.shardId;
     if (other !== undefined) cautions.push({ kind: "hostSplitting", hostId, shardId: other });
     const resource = ctx.capacity.lackOf(hostId, shardId, "repair")?.resource.name;
     if (resource !== undefined) cautions.push({ kind: "lowRoom", shardId, hostId, resource });
@@ -120,7 +120,7 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
     expectedPauseMs: pauseMs,
     lines: [
       `shard ${shardId} of keyspace ${keyspace.name} will be split into two new shards on its hosts, with slots ${halves}`,
-      `it has ${describeSplitSize(leader.load, storage)}, so its calls wait for ${pauseText(pauseMs)}`,
+      `it has ${describeSplitSize(leader.load, storage)}, so its calls wait for ${describeSplitPause(pauseMs)}`,
     ],
     cautions,
   };
@@ -130,17 +130,17 @@ export function planSplit(ctx: PlanContext, wish: SplitCandidate): PlannedSplit 
 export function planSplitOrThrow(ctx: PlanContext, wish: SplitCandidate): RequestedSplit {
   const planned = planSplit(ctx, wish);
   if ("kind" in planned) {
-    const { code, text } = refusalOf(planned);
+    const { code, text } = toSplitRefusal(planned);
     throw new OpError(code, text);
   }
   const { command, expectedPauseMs, lines, cautions } = planned;
   const warnings = cautions.map((caution) => `warning: ${splitObstacleText(caution)}`);
-  const against = longPauseText(wish.shardId, expectedPauseMs);
+  const against = describeLongSplitPause(wish.shardId, expectedPauseMs);
   return { command, expectedPauseMs, lines: [...lines, ...warnings], warnings, against };
 }
 
 /** Converts an obstacle into the error with which an admin request for a split is refused. */
-export function refusalOf(obstacle: SplitObstacle): SplitRefusal {
+export function toSplitRefusal(obstacle: SplitObstacle): SplitRefusal {
   return { code: codeOf(obstacle), text: splitObstacleText(obstacle) };
 }
 
@@ -157,7 +157,7 @@ export function longPauseObstacle(shardId: ShardId, pauseMs: number): SplitObsta
 }
 
 /** Explains that the pause of a split is so long that an operator must consent. Returns "" for a shorter pause. */
-export function longPauseText(shardId: ShardId, pauseMs: number): string {
+export function describeLongSplitPause(shardId: ShardId, pauseMs: number): string {
   const obstacle = longPauseObstacle(shardId, pauseMs);
   return obstacle === undefined ? "" : splitObstacleText(obstacle);
 }
@@ -169,7 +169,7 @@ export function longPauseText(shardId: ShardId, pauseMs: number): string {
  */
 function cutSlot({ firstSlot, lastSlot }: SlotBounds, toward = 0): number {
   const slots = lastSlot - firstSlot + 1;
-  const pieces = Math.max(2, Math.round((slots * toward) / SLOTS));
+  const pieces = Math.max(2, Math.round((slots * toward) / KEYSPACE_SLOT_COUNT));
   return firstSlot + Math.max(1, Math.round((slots * Math.floor(pieces / 2)) / pieces));
 }
 
@@ -177,7 +177,7 @@ function whyNotNow(ctx: PlanContext, { name, ranges }: KeyspaceRecord): SplitObs
   const { db, isBackingUp } = ctx.view;
   if (ranges.length >= KEYSPACE_SHARDS_MAX) return { kind: "shardsMax", max: KEYSPACE_SHARDS_MAX };
   if (!ctx.mayPlan) return { kind: "restrained", restraints: ctx.restraints };
-  const open = openSplits(db).find(({ keyspace }) => keyspace === name);
+  const open = listOpenSplits(db).find(({ keyspace }) => keyspace === name);
   if (open !== undefined) return { kind: "siblingSplit", shardId: open.shardId, operationId: open.splitId };
   if (isBackingUp === true || db.backups.running !== undefined) return { kind: "backup" };
   // Every shard of the keyspace needs a leader. The shard being split serves no calls until its objects' messages have

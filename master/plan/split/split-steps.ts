@@ -28,13 +28,17 @@ import { buildRetriedRequest } from "../housekeeping.js";
 import type { MemberFacts } from "../member-facts.js";
 import { matchesHostFilters } from "../placement/placement-rules.js";
 import { buildAdvanceAction, buildCommitAction, buildFinishAction } from "../repair/host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
-import { STEP_TEXTS } from "../repair/operation-steps.js";
+import {
+  type OperationPassResult,
+  operationResultWithAction,
+  operationResultWithWaits,
+} from "../repair/operation-outcome.js";
+import { OPERATION_STEP_NOTES } from "../repair/operation-steps.js";
 import type { ShardFacts } from "../shard-facts.js";
 import type { PlannedAction } from "../types.js";
-import { waitsText } from "../wait-text.js";
-import type { AwaitedSplitStep, Wait } from "../waits.js";
-import { adoptSplit, wasNeverPublished } from "./unknown-split.js";
+import { describeWaitReasons } from "../wait-text.js";
+import type { AwaitedSplitStep, WaitReason } from "../waits.js";
+import { planUnknownSplitAdoption, wasSplitNeverPublished } from "./unknown-split.js";
 
 /**
  * How long a split waits for the parent to deliver its outgoing messages, as a fraction of the time limit of the whole
@@ -71,7 +75,7 @@ export function continueSplit(
   ctx: PlanContext,
   shard: ShardRecord,
   facts: ShardFacts | undefined,
-): OperationOutcome | undefined {
+): OperationPassResult | undefined {
   const { db } = ctx.view;
   const leader = ctx.current.leaderOf(shard.shardId);
   if (!isInSplit(ctx, shard.shardId, leader)) return undefined;
@@ -80,7 +84,7 @@ export function continueSplit(
   if (split.stage === "aborted") return undo(ctx, shard, split);
   const operation = db.operations.get(split.splitId);
   const into = split.children.map(({ shardId }) => shardId).join(" and ");
-  const step = STEP_TEXTS[operation?.steps[operation.step]?.kind ?? "handOver"];
+  const step = OPERATION_STEP_NOTES[operation?.steps[operation.step]?.kind ?? "handOver"];
   const doing = `operation ${split.splitId} split into shards ${into}: ${step}`;
   if (split.stage === "preparing" && operation !== undefined) {
     return prepare({ ctx, shard, split, operation, doing }, facts);
@@ -99,12 +103,12 @@ export function continueSplit(
     ctx,
     operation,
     "done",
-    `shards ${into} have the slots; the masters are still ${waitsText(outcome.waiting)}`,
+    `shards ${into} have the slots; the masters are still ${describeWaitReasons(outcome.waiting)}`,
   );
   return { ...outcome, actions: [...outcome.actions, ended] };
 }
 
-function prepare(running: Running, facts: ShardFacts | undefined): OperationOutcome {
+function prepare(running: Running, facts: ShardFacts | undefined): OperationPassResult {
   const { ctx, shard, split, operation, doing } = running;
   const { shardId, splitId, pauseMaxMs } = split;
   // A retired parent or a serving child proves that the split was published: the children have taken over the keys.
@@ -121,10 +125,10 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationOutc
   const why =
     whyAbort(running, facts, outcome) ??
     (isLate
-      ? `timed out after ${limitMs} ms ${waitsText(outcome.waiting)} (check the load and the logs of its hosts)`
+      ? `timed out after ${limitMs} ms ${describeWaitReasons(outcome.waiting)} (check the load and the logs of its hosts)`
       : undefined);
   if (why === undefined) return outcome;
-  return outcomeWithAction(
+  return operationResultWithAction(
     buildFinishAction(ctx, operation, "failed", `${why}; shard ${shard.shardId} keeps its objects`),
     doing,
   );
@@ -133,7 +137,7 @@ function prepare(running: Running, facts: ShardFacts | undefined): OperationOutc
 function whyAbort(
   { ctx, split }: Running,
   facts: ShardFacts | undefined,
-  { actions }: OperationOutcome,
+  { actions }: OperationPassResult,
 ): string | undefined {
   const unfit = facts?.members.find(({ lost }) => lost);
   if (unfit !== undefined)
@@ -147,7 +151,7 @@ function whyAbort(
   return refusal?.code === "DL_ERR_INVALID_OPERATION" ? refusal.detail : undefined;
 }
 
-function freeze({ ctx, shard, split, doing }: Running): OperationOutcome {
+function freeze({ ctx, shard, split, doing }: Running): OperationPassResult {
   const { shardId, splitId } = split;
   const request = splitRequest(ctx, shard, { kind: "freeze", splitId });
   const kind = hasReported(ctx, shardId, splitId, "draining") ? "messages" : "freeze";
@@ -160,7 +164,7 @@ function freeze({ ctx, shard, split, doing }: Running): OperationOutcome {
  * at the publication would have to be replaced. Until its replacement, the child could not survive a failure that its
  * parent would survive.
  */
-function createChildren(running: Running): OperationOutcome {
+function createChildren(running: Running): OperationPassResult {
   const { ctx, split, operation, doing } = running;
   const missing = missingReplicas(ctx, split);
   const hostIds = new Set(missing.map(({ place }) => place.hostId));
@@ -178,7 +182,7 @@ function createChildren(running: Running): OperationOutcome {
     first === undefined
       ? { kind: "leader", shardId: leaderless?.shardId }
       : { kind: "replica", shardId: first.shardId, replicaId: first.place.replicaId, hostId: first.place.hostId };
-  const note = STEP_TEXTS.createChildren;
+  const note = OPERATION_STEP_NOTES.createChildren;
   const next =
     operation.step === 0 ? buildAdvanceAction(ctx, operation, { step: 1, lineage: 0, cci: 0, note }) : undefined;
   return asking(ctx, [...requests, next], doing, { kind: "splitPrepare", awaits });
@@ -243,9 +247,9 @@ function firstLeaders({ ctx, shard }: Running): (HostId | undefined)[] {
   return [own, others.sort((a, b) => ctx.leaderCount(a) - ctx.leaderCount(b))[0] ?? own];
 }
 
-function publish({ ctx, split: { shardId, splitId }, doing }: Running): OperationOutcome {
+function publish({ ctx, split: { shardId, splitId }, doing }: Running): OperationPassResult {
   const command = { kind: "publishSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return outcomeWithAction(
+  return operationResultWithAction(
     buildCommitAction(shardId, command, "both new shards have their members and a leader"),
     doing,
   );
@@ -256,7 +260,7 @@ function publish({ ctx, split: { shardId, splitId }, doing }: Running): Operatio
  * both children have thawed, which means that they serve calls. The requests to thaw are sent by `reconcileSplit`, when
  * the planner checks each child.
  */
-function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): OperationOutcome {
+function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, doing: string): OperationPassResult {
   if (!hasReported(ctx, shard.shardId, split.splitId, "retired")) {
     return asking(ctx, [retireRequest(ctx, shard, split)], doing, { kind: "splitEnd", awaits: "retire" });
   }
@@ -264,14 +268,14 @@ function finishSplit(ctx: PlanContext, shard: ShardRecord, split: SplitRecord, d
   const frozen = split.children.find((child) => isThere(child) && !hasThawed(ctx, child.shardId, split.splitId));
   return frozen === undefined
     ? end(ctx, split, doing)
-    : outcomeWithWaits(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
+    : operationResultWithWaits(doing, { kind: "splitEnd", awaits: { child: frozen.shardId } });
 }
 
 /**
  * Thaws the parent after an aborted split, so that it serves calls again. The thaw is needed even if the shard was
  * never seen frozen, because the thaw makes the shard refuse a freeze request that is still in flight.
  */
-function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): OperationOutcome {
+function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): OperationPassResult {
   const { splitId } = split;
   const doing = `operation ${splitId} split was aborted: thawing the shard`;
   if (hasThawed(ctx, shard.shardId, splitId)) return end(ctx, split, doing);
@@ -281,9 +285,9 @@ function undo(ctx: PlanContext, shard: ShardRecord, split: SplitRecord): Operati
   });
 }
 
-function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): OperationOutcome {
+function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string): OperationPassResult {
   const command = { kind: "endSplit", shardId, splitId, atMs: ctx.view.wallClockMs } as const;
-  return outcomeWithAction(buildCommitAction(shardId, command, "no shard of the split is frozen"), doing);
+  return operationResultWithAction(buildCommitAction(shardId, command, "no shard of the split is frozen"), doing);
 }
 
 /**
@@ -292,20 +296,20 @@ function end(ctx: PlanContext, { shardId, splitId }: SplitRecord, doing: string)
  * - The shard was recovered from a lost quorum, and thereby lost a thaw or retire command.
  * - The masters were recovered, from a surviving master or a backup, and thereby lost the record of the shard's split.
  */
-function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationOutcome {
+function reconcileSplit(ctx: PlanContext, shard: ShardRecord, leader: LeaderClaim | undefined): OperationPassResult {
   const { db } = ctx.view;
   const { shardId } = shard;
   const report = leader?.info.split ?? { splitId: 0, phase: "open" };
   const { splitId, phase } = report;
   const retirement = findRetiringSplit(db, shardId);
   if (retirement !== undefined) return asking(ctx, [retireRequest(ctx, shard, retirement)], "retiring the shard");
-  if (phase === "retired") return adoptSplit(ctx, shard, report);
+  if (phase === "retired") return planUnknownSplitAdoption(ctx, shard, report);
   const mayThaw =
     phase === "born"
       ? isPublishedChild(db, shardId)
-      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasNeverPublished(ctx, shard, splitId);
+      : (db.splits.get(shardId)?.splitId ?? 0) >= splitId || wasSplitNeverPublished(ctx, shard, splitId);
   if (mayThaw) return asking(ctx, [splitRequest(ctx, shard, { kind: "thaw", splitId })], "thawing the shard");
-  return outcomeWithWaits("", {
+  return operationResultWithWaits("", {
     kind: "unknownSplit",
     state: { kind: phase === "born" ? "frozenChild" : "frozenParent", splitId },
   });
@@ -343,8 +347,8 @@ function asking(
   ctx: PlanContext,
   wanted: readonly (PlannedAction | undefined)[],
   doing: string,
-  ...waits: readonly Wait[]
-): OperationOutcome {
+  ...waits: readonly WaitReason[]
+): OperationPassResult {
   const actions = wanted.filter((action) => action !== undefined);
   const refusal = actions.map((action) => refusalOf(ctx, action)).find((found) => found !== undefined);
   return { actions, doing, waiting: refusal === undefined ? waits : [...waits, { kind: "refused", result: refusal }] };

@@ -11,7 +11,11 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { findRetiringSplit, membersOfShard, type ShardRecord, slotsByShard } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { buildCommitAction } from "../repair/host-requests.js";
-import { type OperationOutcome, outcomeWithAction, outcomeWithWaits } from "../repair/operation-outcome.js";
+import {
+  type OperationPassResult,
+  operationResultWithAction,
+  operationResultWithWaits,
+} from "../repair/operation-outcome.js";
 import type { PlanView } from "../types.js";
 import { describeSplitChildren } from "../wait-text.js";
 import type { UnknownSplitState } from "../waits.js";
@@ -20,16 +24,21 @@ import type { UnknownSplitState } from "../waits.js";
  * Records a completed split that shard 0 does not know. The shard that was split (the parent) names its children in
  * `report`. The split is recorded only when shard 0 knows all of these children as shards.
  */
-export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: SplitReport): OperationOutcome {
+export function planUnknownSplitAdoption(
+  ctx: PlanContext,
+  { shardId }: ShardRecord,
+  report: SplitReport,
+): OperationPassResult {
   const { db, wallClockMs: atMs } = ctx.view;
   const { splitId, children = [] } = report;
   const ids = children.map((child) => child.shardId);
-  const unknown = (state: UnknownSplitState): OperationOutcome => outcomeWithWaits("", { kind: "unknownSplit", state });
+  const unknown = (state: UnknownSplitState): OperationPassResult =>
+    operationResultWithWaits("", { kind: "unknownSplit", state });
   if (!slotsByShard(db.keyspaces).has(shardId)) return unknown({ kind: "noKeyspace", children: ids });
   const missing = children.find((child) => db.shards.get(child.shardId)?.tombstone !== false);
   if (missing !== undefined) return unknown({ kind: "childMissing", children: ids, shardId: missing.shardId });
   if (!ctx.mayPlan) return unknown({ kind: "notRecorded", children: ids });
-  return outcomeWithAction(
+  return operationResultWithAction(
     buildCommitAction(shardId, { kind: "adoptSplit", shardId, splitId, children, atMs }, describeSplitChildren(ids)),
     "recording its split",
   );
@@ -40,7 +49,7 @@ export function adoptSplit(ctx: PlanContext, { shardId }: ShardRecord, report: S
  * created on the parent's hosts, so all of these hosts must be reporting. A child with unapplied entries counts as
  * thawed, because one of those entries may be the thaw.
  */
-export function wasNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
+export function wasSplitNeverPublished(ctx: PlanContext, parent: ShardRecord, splitId: number): boolean {
   const { reports } = ctx.view;
   const hostIds = [...membersOfShard(parent)].map(([, hostId]) => hostId);
   const mayHaveThawed = (shardId: ShardId): boolean =>

@@ -4,10 +4,10 @@
 import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
-  decodeMetadata,
   decodePair,
+  decodeTableMetadata,
+  fromLmdbKey,
   METADATA_KEY,
-  nameOf,
   PAIR_RANGE_START,
   type TableMetadata,
 } from "./pair-codec.js";
@@ -22,12 +22,12 @@ class PairChecker implements RecordChecker {
 
   add(key: Buffer, value: Buffer): void {
     if (key.equals(METADATA_KEY)) {
-      this.#metadata = decodeMetadata(value, FILE);
+      this.#metadata = decodeTableMetadata(value, FILE);
       return;
     }
     // Check the key's prefix byte separately, because the checksum of a pair does not cover it.
     if (key[0] !== PAIR_RANGE_START[0]) throw new Error("a key belongs to no pair");
-    const pair = decodePair(value, nameOf(key), FILE);
+    const pair = decodePair(value, fromLmdbKey(key), FILE);
     this.#hash.add(pair.hash, pair.value.length);
     this.#pairs += 1;
   }

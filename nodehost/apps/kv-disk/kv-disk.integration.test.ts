@@ -19,9 +19,9 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   type KvCommand,
   KvStatus,
-  kvBytes,
 } from "../kv/kv-codec.js";
 import { KvDisk, kvDiskApp } from "./kv-disk.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
@@ -43,7 +43,7 @@ async function opened(t: TestContext, at?: string): Promise<Opened> {
 }
 
 function put(key: string, value: string): Uint8Array {
-  return encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
+  return encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) });
 }
 
 async function apply(
@@ -63,12 +63,14 @@ async function fill(machine: KvDisk, from: number, count: number, value: string)
 }
 
 function get(machine: KvDisk, key: string): string | undefined {
-  const { found, bytes } = decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: kvBytes(key) })));
+  const { found, bytes } = decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: encodeKvText(key) })));
   return found ? Buffer.from(bytes).toString() : undefined;
 }
 
 function count(machine: KvDisk, prefix: string): number {
-  return decodeKvNumber(decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "count", prefix: kvBytes(prefix) }))).bytes);
+  return decodeKvNumber(
+    decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "count", prefix: encodeKvText(prefix) }))).bytes,
+  );
 }
 
 async function saved(machine: KvDisk, prepared = machine.prepareSnapshot()): Promise<Buffer> {
@@ -89,10 +91,15 @@ const command: fc.Arbitrary<KvCommand> = fc
     fc.record({ op: fc.constant("compareAndSet" as const), key: text, expected: fc.option(text), value: text }),
   )
   .map((c) => {
-    const key = kvBytes(c.key);
+    const key = encodeKvText(c.key);
     if (c.op === "delete") return { op: c.op, key };
-    if (c.op !== "compareAndSet") return { op: c.op, key, value: kvBytes(c.value) };
-    return { op: c.op, key, expected: c.expected === null ? undefined : kvBytes(c.expected), value: kvBytes(c.value) };
+    if (c.op !== "compareAndSet") return { op: c.op, key, value: encodeKvText(c.value) };
+    return {
+      op: c.op,
+      key,
+      expected: c.expected === null ? undefined : encodeKvText(c.expected),
+      value: encodeKvText(c.value),
+    };
   });
 
 test("returns the same results and hash as kv, whether data is in memory or on disk", async (t) => {
@@ -114,11 +121,11 @@ test("returns the same results and hash as kv, whether data is in memory or on d
         assert.equal(machine.getHash(), model.getHash());
       }
       for (const key of ["a", "b", "", "zz"]) {
-        const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+        const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
         assert.deepEqual(machine.lookup(query), model.lookup(query));
       }
       for (const prefix of ["", "a", "zz"]) {
-        const query = encodeKvQuery({ op: "count", prefix: kvBytes(prefix) });
+        const query = encodeKvQuery({ op: "count", prefix: encodeKvText(prefix) });
         assert.deepEqual(machine.lookup(query), model.lookup(query));
       }
       await machine.close();
@@ -151,7 +158,7 @@ test("synced data is there after a restart, with its index; later updates may be
   assert.equal(second.machine.getHash(), hash);
   assert.equal(get(second.machine, "key2999"), "a2999");
   // Commands without effect must advance the index too.
-  await apply(second.machine, 3001, [Uint8Array.of(99), encodeKvCommand({ op: "delete", key: kvBytes("none") })]);
+  await apply(second.machine, 3001, [Uint8Array.of(99), encodeKvCommand({ op: "delete", key: encodeKvText("none") })]);
   await second.machine.sync();
   await second.machine.close();
   assert.equal((await opened(t, first.directory)).index, 3002);
@@ -182,7 +189,10 @@ test("a snapshot has the state of the moment it was prepared, despite later upda
   const { machine } = await opened(t);
   await fill(machine, 1, 2500, "old");
   await machine.sync();
-  await apply(machine, 2501, [put("key0", "not flushed"), encodeKvCommand({ op: "delete", key: kvBytes("key1") })]);
+  await apply(machine, 2501, [
+    put("key0", "not flushed"),
+    encodeKvCommand({ op: "delete", key: encodeKvText("key1") }),
+  ]);
   const hash = machine.getHash();
   const [one, two] = [machine.prepareSnapshot(), machine.prepareSnapshot()];
   await fill(machine, 2503, 2500, "new");
@@ -268,10 +278,11 @@ test("a canceled save releases its view; an incomplete stream is refused", async
 
 test("passes the conformance check", async () => {
   const commands = Array.from({ length: 40 }, (_, i) => {
-    const key = kvBytes(`k${i % 7}`);
+    const key = encodeKvText(`k${i % 7}`);
     if (i % 5 === 3) return encodeKvCommand({ op: "delete", key });
-    if (i % 5 === 4) return encodeKvCommand({ op: "compareAndSet", key, expected: undefined, value: kvBytes("c") });
-    return encodeKvCommand({ op: i % 2 === 0 ? "put" : "append", key, value: kvBytes(`v${i}`) });
+    if (i % 5 === 4)
+      return encodeKvCommand({ op: "compareAndSet", key, expected: undefined, value: encodeKvText("c") });
+    return encodeKvCommand({ op: i % 2 === 0 ? "put" : "append", key, value: encodeKvText(`v${i}`) });
   });
   const problems = await checkStateMachine(kvDiskApp(), commands, kitDirectories(await tempDir()));
   assert.deepEqual(problems, []);
@@ -333,7 +344,7 @@ test("P48: reads, updates and snapshots refuse a pair that was damaged while the
   await changed(directory, (db) => db.put(keyBytes("key7"), flipped(db.get(keyBytes("key7")), 9)));
   const corrupt = { code: "DL_ERR_LOGDB_CORRUPT", message: /data\.mdb: the pair of key "key7" fails its checksum/ };
   assert.throws(() => get(machine, "key7"), corrupt);
-  const append = encodeKvCommand({ op: "append", key: kvBytes("key7"), value: kvBytes("x") });
+  const append = encodeKvCommand({ op: "append", key: encodeKvText("key7"), value: encodeKvText("x") });
   assert.throws(() => machine.update([{ index: 21, cmd: append }]), corrupt);
   await assert.rejects(saved(machine), corrupt);
   assert.equal(get(machine, "key8"), "a8");
@@ -379,7 +390,8 @@ test("update applies a batch that exceeds the memory budget; only the host's par
   await machine.open();
   t.after(() => machine.close());
   const entries = Array.from({ length: 400 }, (_, n) => ({ index: n + 1, cmd: put(`${n}`, "v".repeat(5_000)) }));
-  const has = (n: number) => decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: kvBytes(`${n}`) }))).found;
+  const has = (n: number) =>
+    decodeKvAnswer(machine.lookup(encodeKvQuery({ op: "get", key: encodeKvText(`${n}`) }))).found;
   assert.equal((await machine.update(entries.slice(0, 200))).length, 200);
   assert.ok(has(199));
   const { length } = await machine.partialUpdate.apply(entries.slice(200));

@@ -10,15 +10,15 @@
 import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/bytes.js";
 import { asBytes } from "../../../shared/input/input-bytes.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
-import { CHECK_DATA, ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_COST_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type { App, OnDiskStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
-import type { DiskHostEnv, PartialUpdate } from "../../rsm/state-machine.js";
+import type { OnDiskStateMachineEnv, PartialBatchUpdater } from "../../rsm/state-machine.js";
 import type { KvOptions } from "../kv/kv.js";
 import { decodeKvCommand, decodeKvQuery } from "../kv/kv-codec.js";
 import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "../kv/kv-commands.js";
 import { checkKvSnapshot, KvSnapshotDecoder, writeKvSnapshot } from "../kv/kv-snapshot.js";
 import { KV_DISK_KEY_BYTES_MAX } from "./pair-codec.js";
-import { PairTable, TableView } from "./pair-table.js";
+import { KvDiskTable, KvDiskTableView } from "./pair-table.js";
 
 const MAGIC = 0x3144564b;
 const HEAD_BYTES = 12;
@@ -36,11 +36,14 @@ export class KvDisk implements OnDiskStateMachine {
   /** @internal */
   readonly pieceBytes = FEED_BYTES;
   /** @internal */
-  readonly partialUpdate: PartialUpdate = { replaces: ORIGINAL_UPDATE, apply: (entries) => this.#apply(entries, true) };
+  readonly partialUpdate: PartialBatchUpdater = {
+    replaces: ORIGINAL_UPDATE,
+    apply: (entries) => this.#apply(entries, true),
+  };
   readonly #directory: string;
   readonly #options: KvOptions;
-  #env: DiskHostEnv | undefined;
-  #table: PairTable | undefined;
+  #env: OnDiskStateMachineEnv | undefined;
+  #table: KvDiskTable | undefined;
   #replayBytes = 0;
 
   constructor(directory: string, options: KvOptions = {}) {
@@ -49,13 +52,17 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  useHostEnv(env: DiskHostEnv): void {
+  useHostEnv(env: OnDiskStateMachineEnv): void {
     this.#env = env;
   }
 
   async open(signal?: AbortSignal): Promise<number> {
     const env = this.#env;
-    const table = await PairTable.open(this.#directory, { signal, env, checksLater: env !== undefined }, env?.changes);
+    const table = await KvDiskTable.open(
+      this.#directory,
+      { signal, env, checksLater: env !== undefined },
+      env?.changes,
+    );
     this.#table = table;
     return table.index;
   }
@@ -104,7 +111,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  [REPLAY_BYTES](): number {
+  [REPLAY_COST_BYTES](): number {
     return this.#replayBytes;
   }
 
@@ -114,7 +121,7 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /** @internal */
-  [CHECK_DATA](signal: AbortSignal): Promise<void> {
+  [VERIFY_CHECKSUMS](signal: AbortSignal): Promise<void> {
     return this.#openedTable().check(signal);
   }
 
@@ -127,15 +134,16 @@ export class KvDisk implements OnDiskStateMachine {
   }
 
   /**
-   * Returns a `TableView`. The return type does not name that class, because Drumline's published type declarations
-   * would then import the type declarations of the `lmdb` package, which do not compile.
+   * Returns a `KvDiskTableView`. The return type does not name that class, because Drumline's published type
+   * declarations would then import the type declarations of the `lmdb` package, which do not compile.
    */
   prepareSnapshot(): { close(): void } {
     return this.#openedTable().view();
   }
 
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    if (!(prepared instanceof TableView)) throw new TypeError("kv-disk: this was not prepared by prepareSnapshot");
+    if (!(prepared instanceof KvDiskTableView))
+      throw new TypeError("kv-disk: this was not prepared by prepareSnapshot");
     try {
       signal.throwIfAborted();
       await sink.write(new ByteWriter(HEAD_BYTES).u32(MAGIC).u64(prepared.index).finish());
@@ -179,7 +187,7 @@ export class KvDisk implements OnDiskStateMachine {
     return this.#openedTable().hash();
   }
 
-  #openedTable(): PairTable {
+  #openedTable(): KvDiskTable {
     if (this.#table === undefined) throw new Error("kv-disk is not open");
     return this.#table;
   }

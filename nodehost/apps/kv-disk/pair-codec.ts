@@ -24,7 +24,7 @@ const HASH_BYTES = 8;
 const SHOWN_KEY_LENGTH = 64;
 
 /** The value stored under one key, with the hash of the key and the value. */
-export interface Pair {
+export interface HashedValue {
   readonly value: string;
   readonly hash: PairHash;
 }
@@ -43,12 +43,12 @@ export interface TableMetadata extends TableTotals {
 }
 
 /** Converts a pair's key, a string with one character per byte, to its LMDB key. */
-export function keyOf(name: string): Buffer {
+export function toLmdbKey(name: string): Buffer {
   return Buffer.from(`\u0001${name}`, "latin1");
 }
 
-/** Converts an LMDB key back to the pair's key. This is the inverse of `keyOf`. */
-export function nameOf(key: Buffer): string {
+/** Converts an LMDB key back to the pair's key. This is the inverse of `toLmdbKey`. */
+export function fromLmdbKey(key: Buffer): string {
   return key.toString("latin1", 1);
 }
 
@@ -62,7 +62,7 @@ export function encodePair({ a, b }: PairHash, value: Buffer): Buffer {
 }
 
 /** Decodes the LMDB value of the key `name`, and verifies its hash. Throws DL_ERR_LOGDB_CORRUPT. */
-export function decodePair(bytes: Buffer, name: string, file: string): Pair {
+export function decodePair(bytes: Buffer, name: string, file: string): HashedValue {
   const value = bytes.subarray(HASH_BYTES);
   const hash = extendPairHash(startPairHash(name), value);
   const isValid = bytes.length >= HASH_BYTES && bytes.readInt32LE(0) === hash.a && bytes.readInt32LE(4) === hash.b;
@@ -74,7 +74,7 @@ export function decodePair(bytes: Buffer, name: string, file: string): Pair {
 }
 
 /** Encodes a table's metadata record, with its CRC. */
-export function encodeMetadata({ index, count, hash }: TableTotals, incomplete: boolean): Buffer {
+export function encodeTableMetadata({ index, count, hash }: TableTotals, incomplete: boolean): Buffer {
   const bytes = Buffer.alloc(METADATA_BYTES + CRC_BYTES);
   bytes.writeUInt8(METADATA_VERSION, 0);
   bytes.writeUInt8(incomplete ? 1 : 0, 1);
@@ -87,7 +87,7 @@ export function encodeMetadata({ index, count, hash }: TableTotals, incomplete: 
 }
 
 /** Decodes and verifies the metadata record. Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
-export function decodeMetadata(bytes: Buffer, file: string): TableMetadata {
+export function decodeTableMetadata(bytes: Buffer, file: string): TableMetadata {
   const version = bytes[0] ?? 0;
   if (version > METADATA_VERSION)
     throw new OpError("DL_ERR_VERSION", `${file}: unsupported kv-disk format version ${version}`);

@@ -22,23 +22,29 @@ import {
   type StoreBudgetAccount,
   UncommittedChangeBudget,
 } from "../../../shared/types/change-budget.js";
-import { LmdbWriter, type OpenOptions, Prefetcher, usedBytesOf, withReadAhead } from "../../lmdb/index.js";
-import type { KvPairs } from "../kv/kv-commands.js";
+import { LmdbWriter, lmdbUsedBytesOf, type OpenOptions, Prefetcher, withReadAhead } from "../../lmdb/index.js";
+import type { KvReadWriter } from "../kv/kv-commands.js";
 import { extendPairHash, StateHash, startPairHash } from "../kv/kv-hash.js";
 import {
   decodePair,
-  encodeMetadata,
   encodePair,
+  encodeTableMetadata,
+  fromLmdbKey,
+  type HashedValue,
   KV_DISK_KEY_BYTES_MAX,
-  keyOf,
   METADATA_KEY,
-  nameOf,
   PAIR_RANGE_END,
   PAIR_RANGE_START,
-  type Pair,
   type TableTotals,
+  toLmdbKey,
 } from "./pair-codec.js";
-import { corrupt, type OpenedKvTable, openTable, type PairDb, readError } from "./table-open.js";
+import {
+  corruptFileError,
+  type KvDiskDb,
+  type OpenedKvTable,
+  openKvTable,
+  translateLmdbReadError,
+} from "./table-open.js";
 
 /**
  * A layer is a set of changes in memory. It is written to LMDB at the latest when it reaches `LAYER_PAIRS_MAX` or
@@ -53,17 +59,17 @@ const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
 
 interface Layer {
   /** The changed pairs. A value of null means that the key is deleted. */
-  readonly pairs: Map<string, Pair | null>;
+  readonly pairs: Map<string, HashedValue | null>;
   bytes: number;
   /** Set when the layer is frozen. */
   sums: TableTotals | undefined;
 }
 
 /** The key-value pairs of one `kv-disk` replica: those in LMDB, and the newer changes that are still in memory. */
-export class PairTable implements KvPairs {
+export class KvDiskTable implements KvReadWriter {
   readonly #opened: OpenedKvTable;
   readonly #writer: LmdbWriter;
-  readonly #db: PairDb;
+  readonly #db: KvDiskDb;
   readonly #prefetcher: Prefetcher;
   readonly #account: StoreBudgetAccount;
   /** `usedBytes` after the last commit. */
@@ -82,7 +88,7 @@ export class PairTable implements KvPairs {
     this.#writer = new LmdbWriter(opened.directory, opened.mark);
     this.#prefetcher = new Prefetcher(db);
     this.#account = account;
-    this.#committedBytes = usedBytesOf(db);
+    this.#committedBytes = lmdbUsedBytesOf(db);
     this.#db = db;
     this.#index = sums.index;
     this.#count = sums.count;
@@ -95,8 +101,8 @@ export class PairTable implements KvPairs {
     directory: string,
     options?: OpenOptions,
     budget = new UncommittedChangeBudget(),
-  ): Promise<PairTable> {
-    return new PairTable(await openTable(directory, options), budget.open());
+  ): Promise<KvDiskTable> {
+    return new KvDiskTable(await openKvTable(directory, options), budget.open());
   }
 
   get index(): number {
@@ -104,7 +110,7 @@ export class PairTable implements KvPairs {
   }
 
   get usedBytes(): number {
-    return usedBytesOf(this.#db);
+    return lmdbUsedBytesOf(this.#db);
   }
 
   get isCold(): boolean {
@@ -134,10 +140,10 @@ export class PairTable implements KvPairs {
   /** Resolves when this key and all keys of earlier prefetches are cached, so that `get` will not wait for the disk. */
   prefetch(key: string): Promise<void> | undefined {
     if (key.length > KV_DISK_KEY_BYTES_MAX || this.#layers.some(({ pairs }) => pairs.has(key))) return undefined;
-    return this.#prefetcher.fetch(keyOf(key));
+    return this.#prefetcher.fetch(toLmdbKey(key));
   }
 
-  get(key: string): Pair | undefined {
+  get(key: string): HashedValue | undefined {
     return find(this.#layers, key, () => this.#stored(key));
   }
 
@@ -172,9 +178,9 @@ export class PairTable implements KvPairs {
     let next = 0;
     // Truncate the start key, because LMDB rejects keys that are too long. The result stays the same, because no pair's
     // key exceeds `KV_DISK_KEY_BYTES_MAX` bytes, and the truncated key keeps one byte more than that limit.
-    const start = keyOf(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
+    const start = toLmdbKey(first.slice(0, KV_DISK_KEY_BYTES_MAX + 1));
     for (const bytes of this.#db.getKeys({ start, end: PAIR_RANGE_END })) {
-      const key = nameOf(bytes);
+      const key = fromLmdbKey(bytes);
       for (; (added[next] ?? key) < key; next++) yield added[next] ?? "";
       if (!newer.has(key)) yield key;
     }
@@ -215,17 +221,17 @@ export class PairTable implements KvPairs {
   }
 
   /** A view of the current state. The caller must close it. */
-  view(): TableView {
+  view(): KvDiskTableView {
     this.#freeze();
     const transaction = this.#db.useReadTransaction();
     const sums = { index: this.#index, count: this.#count, hash: this.hash() };
-    return new TableView(this.#opened, transaction, { ...sums, newer: merged(this.#layers) });
+    return new KvDiskTableView(this.#opened, transaction, { ...sums, newer: merged(this.#layers) });
   }
 
   /** Begins to replace all pairs. After a crash before `endReplace`, the next start finds an empty table. */
   async beginReplace(): Promise<void> {
     await this.#flushing?.catch(() => {});
-    const metadata = encodeMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
+    const metadata = encodeTableMetadata({ index: 0, count: 0, hash: { a: 0, b: 0 } }, true);
     await this.#commit(() => {
       void this.#db.clearAsync();
       void this.#db.put(METADATA_KEY, metadata);
@@ -240,7 +246,7 @@ export class PairTable implements KvPairs {
   async replace(pairs: readonly { readonly key: string; readonly value: Buffer }[]): Promise<void> {
     const hashed = pairs.map(({ key, value }) => ({ key, value, hash: extendPairHash(startPairHash(key), value) }));
     await this.#commit(() => {
-      for (const { key, value, hash } of hashed) void this.#db.put(keyOf(key), encodePair(hash, value));
+      for (const { key, value, hash } of hashed) void this.#db.put(toLmdbKey(key), encodePair(hash, value));
     });
     for (const { hash, value } of hashed) this.#hash.add(hash, value.length);
     this.#count += hashed.length;
@@ -249,7 +255,7 @@ export class PairTable implements KvPairs {
   async endReplace(index: number): Promise<void> {
     const sums = { index, count: this.#count, hash: this.#hash.sum };
     await this.#commit(() => {
-      void this.#db.put(METADATA_KEY, encodeMetadata(sums, false));
+      void this.#db.put(METADATA_KEY, encodeTableMetadata(sums, false));
     });
     this.#index = index;
     this.#flushedIndex = index;
@@ -273,25 +279,25 @@ export class PairTable implements KvPairs {
     return active;
   }
 
-  #put(key: string, old: Pair | undefined, pair: Pair): void {
+  #put(key: string, old: HashedValue | undefined, pair: HashedValue): void {
     if (old === undefined) this.#count += 1;
     else this.#hash.remove(old.hash, old.value.length);
     this.#hash.add(pair.hash, pair.value.length);
     this.#change(key, pair);
   }
 
-  #change(key: string, pair: Pair | null): void {
+  #change(key: string, pair: HashedValue | null): void {
     const active = this.#activeLayer();
     active.pairs.set(key, pair);
     active.bytes += key.length + (pair?.value.length ?? 0);
   }
 
-  #stored(key: string): Pair | undefined {
+  #stored(key: string): HashedValue | undefined {
     try {
-      const bytes = this.#opened.get === undefined ? this.#db.get(keyOf(key)) : this.#opened.get(keyOf(key));
+      const bytes = this.#opened.get === undefined ? this.#db.get(toLmdbKey(key)) : this.#opened.get(toLmdbKey(key));
       return bytes === undefined ? undefined : decodePair(bytes, key, this.#opened.file);
     } catch (error) {
-      throw readError(this.#opened.file, error);
+      throw translateLmdbReadError(this.#opened.file, error);
     }
   }
 
@@ -316,10 +322,10 @@ export class PairTable implements KvPairs {
     const sums = frozen.at(-1)?.sums;
     if (sums === undefined) return;
     await this.#commit(() => {
-      void this.#db.put(METADATA_KEY, encodeMetadata(sums, false));
+      void this.#db.put(METADATA_KEY, encodeTableMetadata(sums, false));
       for (const [key, pair] of merged(frozen)) {
-        if (pair === null) void this.#db.remove(keyOf(key));
-        else void this.#db.put(keyOf(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
+        if (pair === null) void this.#db.remove(toLmdbKey(key));
+        else void this.#db.put(toLmdbKey(key), encodePair(pair.hash, Buffer.from(pair.value, "latin1")));
       }
     });
     // The written layers can be dropped from memory. From here on, reads find these pairs in LMDB: the `lmdb` package
@@ -340,20 +346,20 @@ export class PairTable implements KvPairs {
 }
 
 /** A point-in-time view of all pairs, which is meant to be iterated once. */
-export class TableView {
+export class KvDiskTableView {
   readonly index: number;
   readonly count: number;
   readonly hash: string;
   readonly #table: OpenedKvTable;
   readonly #transaction: Transaction;
-  readonly #newer: ReadonlyMap<string, Pair | null>;
+  readonly #newer: ReadonlyMap<string, HashedValue | null>;
   #open = true;
   #scanned = 0;
 
   constructor(
     table: OpenedKvTable,
     transaction: Transaction,
-    state: { index: number; count: number; hash: string; newer: ReadonlyMap<string, Pair | null> },
+    state: { index: number; count: number; hash: string; newer: ReadonlyMap<string, HashedValue | null> },
   ) {
     this.#table = table;
     this.#transaction = transaction;
@@ -377,13 +383,13 @@ export class TableView {
     let count = 0;
     try {
       for (const { key, value } of db.getRange(range)) {
-        const name = nameOf(key);
+        const name = fromLmdbKey(key);
         this.#scanned += 1;
         if (!this.#newer.has(name)) count += 1;
         yield this.#newer.has(name) ? undefined : { key: name, value: decodePair(value, name, file).value };
       }
     } catch (error) {
-      throw readError(file, error);
+      throw translateLmdbReadError(file, error);
     }
     for (const [key, pair] of this.#newer) {
       if (pair !== null) count += 1;
@@ -391,7 +397,8 @@ export class TableView {
     }
     // Check the count here, on the sender. The receiver of the snapshot would notice missing pairs too, but could not
     // tell whether its own data or the sender's is damaged.
-    if (count !== this.count) throw corrupt(file, `pairs are missing: ${count} are there, ${this.count} should be`);
+    if (count !== this.count)
+      throw corruptFileError(file, `pairs are missing: ${count} are there, ${this.count} should be`);
   }
 
   close(): void {
@@ -405,7 +412,7 @@ function newLayer(): Layer {
   return { pairs: new Map(), bytes: 0, sums: undefined };
 }
 
-function find(layers: readonly Layer[], key: string, stored: () => Pair | undefined): Pair | undefined {
+function find(layers: readonly Layer[], key: string, stored: () => HashedValue | undefined): HashedValue | undefined {
   for (let i = layers.length - 1; i >= 0; i--) {
     const pair = layers[i]?.pairs.get(key);
     if (pair !== undefined) return pair ?? undefined;
@@ -414,8 +421,8 @@ function find(layers: readonly Layer[], key: string, stored: () => Pair | undefi
 }
 
 /** The newest change of each key. */
-function merged(layers: readonly Layer[]): Map<string, Pair | null> {
-  const all = new Map<string, Pair | null>();
+function merged(layers: readonly Layer[]): Map<string, HashedValue | null> {
+  const all = new Map<string, HashedValue | null>();
   for (const { pairs } of layers) for (const [key, pair] of pairs) all.set(key, pair);
   return all;
 }

@@ -11,10 +11,10 @@ import { isError } from "../../../shared/kinds.js";
 import { type CheckedLmdb, commitLmdb, type OpenOptions, openCheckedLmdb, withReadAhead } from "../../lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import {
-  decodeMetadata,
   decodePair,
+  decodeTableMetadata,
+  fromLmdbKey,
   METADATA_KEY,
-  nameOf,
   PAIR_RANGE_END,
   PAIR_RANGE_START,
   type TableTotals,
@@ -30,11 +30,11 @@ const SMALL_BYTES = 16 * 1024 * 1024;
 const DAMAGED_PAGES: readonly unknown[] = [-30_797, -30_796];
 
 /** The LMDB database of a `kv-disk` table. */
-export type PairDb = RootDatabase<Buffer, Buffer>;
+export type KvDiskDb = RootDatabase<Buffer, Buffer>;
 
 /** A `kv-disk` table that has been opened: its LMDB database, and the totals from its metadata record. */
 export interface OpenedKvTable extends Pick<CheckedLmdb, "check" | "get" | "mark" | "isCold" | "isUnchecked"> {
-  readonly db: PairDb;
+  readonly db: KvDiskDb;
   readonly directory: string;
   /** File name for error messages. */
   readonly file: string;
@@ -46,7 +46,7 @@ export interface OpenedKvTable extends Pick<CheckedLmdb, "check" | "get" | "mark
  * Opens and verifies a table, and clears it if a restore from a snapshot was interrupted. Rejects with
  * DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION.
  */
-export function openTable(directory: string, options?: OpenOptions): Promise<OpenedKvTable> {
+export function openKvTable(directory: string, options?: OpenOptions): Promise<OpenedKvTable> {
   const read = async (opened: CheckedLmdb): Promise<OpenedKvTable> => {
     const isQuick = opened.bytes <= SMALL_BYTES && opened.isUnchecked?.() !== true;
     const sums = await readTable(opened, opened.isUnclean || isQuick);
@@ -62,10 +62,10 @@ async function readTable(
   const found = db.get(METADATA_KEY);
   const nothing = { index: 0, count: 0, hash: { a: 0, b: 0 } };
   if (found === undefined) {
-    for (const _ of db.getKeys({ limit: 1 })) throw corrupt(file, "the kv-disk metadata record is missing");
+    for (const _ of db.getKeys({ limit: 1 })) throw corruptFileError(file, "the kv-disk metadata record is missing");
     return nothing;
   }
-  const metadata = decodeMetadata(found, file);
+  const metadata = decodeTableMetadata(found, file);
   if (metadata.incomplete) {
     await commitLmdb(directory, () => db.clearAsync());
     return nothing;
@@ -75,7 +75,7 @@ async function readTable(
 }
 
 async function checkSums(
-  db: PairDb,
+  db: KvDiskDb,
   { count, hash }: TableTotals,
   file: string,
   pass: (pairs: number) => unknown,
@@ -84,7 +84,7 @@ async function checkSums(
   let pairs = 0;
   let bytes = 0;
   for (const { key, value } of db.getRange({ start: PAIR_RANGE_START, end: PAIR_RANGE_END })) {
-    const pair = decodePair(value, nameOf(key), file);
+    const pair = decodePair(value, fromLmdbKey(key), file);
     sum.add(pair.hash, pair.value.length);
     pairs += 1;
     bytes += value.length;
@@ -94,16 +94,16 @@ async function checkSums(
   }
   const { a, b } = sum.sum;
   if (pairs === count && a === hash.a && b === hash.b) return;
-  throw corrupt(file, `pairs are missing or changed: ${pairs} are there, ${count} should be`);
+  throw corruptFileError(file, `pairs are missing or changed: ${pairs} are there, ${count} should be`);
 }
 
 /** Converts LMDB's errors for damaged pages to DL_ERR_LOGDB_CORRUPT. Returns other errors unchanged. */
-export function readError(file: string, error: unknown): unknown {
+export function translateLmdbReadError(file: string, error: unknown): unknown {
   const code = isError(error) && "code" in error ? error.code : undefined;
-  return DAMAGED_PAGES.includes(code) ? corrupt(file, errorText(error)) : error;
+  return DAMAGED_PAGES.includes(code) ? corruptFileError(file, errorText(error)) : error;
 }
 
 /** Returns the DL_ERR_LOGDB_CORRUPT error for damage in this file. */
-export function corrupt(file: string, what: string): OpError {
+export function corruptFileError(file: string, what: string): OpError {
   return new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
 }

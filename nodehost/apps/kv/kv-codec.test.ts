@@ -14,9 +14,9 @@ import {
   encodeKvCommand,
   encodeKvNumber,
   encodeKvQuery,
+  encodeKvText,
   KV_KEY_BYTES_MAX,
   type KvCommand,
-  kvBytes,
 } from "./kv-codec.js";
 
 const bytes = fc.uint8Array({ maxLength: 40 });
@@ -33,15 +33,18 @@ const command: fc.Arbitrary<KvCommand> = fc.oneof(
 
 test("golden bytes", () => {
   const hex = (c: KvCommand): string => Buffer.from(encodeKvCommand(c)).toString("hex");
-  const key = kvBytes("k1");
-  assert.equal(hex({ op: "put", key, value: kvBytes("v") }), "0102006b3176");
+  const key = encodeKvText("k1");
+  assert.equal(hex({ op: "put", key, value: encodeKvText("v") }), "0102006b3176");
   assert.equal(hex({ op: "delete", key }), "0202006b31");
   assert.equal(
-    hex({ op: "compareAndSet", key, expected: kvBytes("a"), value: kvBytes("b") }),
+    hex({ op: "compareAndSet", key, expected: encodeKvText("a"), value: encodeKvText("b") }),
     "0302006b3101010000006162",
   );
-  assert.equal(hex({ op: "compareAndSet", key, expected: undefined, value: kvBytes("b") }), "0302006b31000000000062");
-  assert.equal(hex({ op: "append", key, value: kvBytes("v") }), "0402006b3176");
+  assert.equal(
+    hex({ op: "compareAndSet", key, expected: undefined, value: encodeKvText("b") }),
+    "0302006b31000000000062",
+  );
+  assert.equal(hex({ op: "append", key, value: encodeKvText("v") }), "0402006b3176");
   assert.equal(Buffer.from(encodeKvQuery({ op: "get", key })).toString("hex"), "016b31");
   assert.equal(Buffer.from(encodeKvQuery({ op: "count", prefix: key })).toString("hex"), "026b31");
   assert.equal(Buffer.from(encodeKvQuery({ op: "hash" })).toString("hex"), "03");
@@ -78,9 +81,9 @@ test("decoders never throw on arbitrary bytes, and valid ones encode to the same
   );
   const whole = encodeKvCommand({
     op: "compareAndSet",
-    key: kvBytes("key"),
-    expected: kvBytes("abc"),
-    value: kvBytes(""),
+    key: encodeKvText("key"),
+    expected: encodeKvText("abc"),
+    value: encodeKvText(""),
   });
   for (let length = 0; length < whole.length; length++)
     assert.equal(decodeKvCommand(whole.subarray(0, length)), undefined);

@@ -78,7 +78,7 @@ const QUERY_OPS = ["get", "count", "hash", "list"] as const;
 const NOTHING = new Uint8Array(0);
 
 /** Encodes a text key or value. */
-export function kvBytes(text: string): Uint8Array {
+export function encodeKvText(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 

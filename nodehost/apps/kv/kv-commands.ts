@@ -12,6 +12,7 @@ import {
   encodeKvAnswer,
   encodeKvNumber,
   encodeKvPage,
+  encodeKvText,
   KV_PAGE_BYTES_MAX,
   KV_PAGE_KEYS_MAX,
   KV_VALUE_BYTES_MAX,
@@ -19,7 +20,6 @@ import {
   type KvPage,
   type KvQuery,
   KvStatus,
-  kvBytes,
 } from "./kv-codec.js";
 
 /** A failed compareAndSet returns the current value only up to this size, to keep results small. */
@@ -42,7 +42,7 @@ export interface KvReader {
 }
 
 /** Read and write access to the pairs of a key-value state machine, for commands. */
-export interface KvPairs extends KvReader {
+export interface KvReadWriter extends KvReader {
   /** `bytes` must be the bytes of `value`. */
   set(key: string, value: string, bytes: Uint8Array): void;
   append(key: string, suffix: string, bytes: Uint8Array): void;
@@ -51,7 +51,7 @@ export interface KvPairs extends KvReader {
 }
 
 /** Applies one encoded command to the pairs. Keys longer than `keyBytesMax` are answered with TooBig. */
-export function applyKvCommand(pairs: KvPairs, cmd: Uint8Array, keyBytesMax = Number.POSITIVE_INFINITY): Result {
+export function applyKvCommand(pairs: KvReadWriter, cmd: Uint8Array, keyBytesMax = Number.POSITIVE_INFINITY): Result {
   const command = decodeKvCommand(cmd);
   if (command === undefined) return MALFORMED;
   if (command.key.length > keyBytesMax) return TOO_BIG;
@@ -90,7 +90,7 @@ export function bytesToLatin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
-function set(pairs: KvPairs, key: string, value: Uint8Array): Result {
+function set(pairs: KvReadWriter, key: string, value: Uint8Array): Result {
   if (value.length > KV_VALUE_BYTES_MAX) return TOO_BIG;
   pairs.set(key, bytesToLatin1(value), value);
   return OK;
@@ -107,7 +107,7 @@ function answer(pairs: KvReader, query: KvQuery): { found: boolean; bytes: Uint8
     case "list":
       return { found: true, bytes: encodeKvPage(page(pairs, query)) };
     default:
-      return { found: true, bytes: kvBytes(pairs.hash()) };
+      return { found: true, bytes: encodeKvText(pairs.hash()) };
   }
 }
 

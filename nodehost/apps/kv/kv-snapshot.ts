@@ -14,9 +14,9 @@ const PAIR_HEADER_BYTES = 6;
  * Maximum number of pairs that are visited between two awaits while a snapshot is saved. Visiting this many pairs takes
  * well below 10 ms.
  */
-export const KV_SLICE_STEPS = 1024;
+export const KV_SNAPSHOT_BATCH_PAIRS_MAX = 1024;
 /** The size of the batches in which a snapshot is written and decoded. */
-export const KV_SLICE_BYTES = 64 * 1024;
+export const KV_SNAPSHOT_BATCH_BYTES = 64 * 1024;
 /**
  * Awaiting a sink that only fills a buffer does not yield to the event loop, so the option `giveWay` is awaited after
  * this many batches.
@@ -60,7 +60,7 @@ export async function writeKvSnapshot(view: KvSnapshotView, sink: SnapshotSink, 
         if (long !== undefined) await long;
       }
     }
-    if (steps < KV_SLICE_STEPS && !slice.full) continue;
+    if (steps < KV_SNAPSHOT_BATCH_PAIRS_MAX && !slice.full) continue;
     steps = 0;
     slices += 1;
     await slice.flush();
@@ -74,7 +74,7 @@ export async function writeKvSnapshot(view: KvSnapshotView, sink: SnapshotSink, 
 /** A reused buffer between the pairs and the sink. */
 class Slice {
   readonly #sink: SnapshotSink;
-  readonly #bytes = Buffer.alloc(KV_SLICE_BYTES + PAIR_HEADER_BYTES);
+  readonly #bytes = Buffer.alloc(KV_SNAPSHOT_BATCH_BYTES + PAIR_HEADER_BYTES);
   #length = 0;
 
   constructor(sink: SnapshotSink) {
@@ -82,7 +82,7 @@ class Slice {
   }
 
   get full(): boolean {
-    return this.#length >= KV_SLICE_BYTES;
+    return this.#length >= KV_SNAPSHOT_BATCH_BYTES;
   }
 
   /** Writes the lengths of a pair's key and value. The buffer always has space for one such header. */
@@ -107,9 +107,9 @@ class Slice {
 
   async #long(text: string): Promise<void> {
     await this.flush();
-    for (let at = 0; at < text.length; at += KV_SLICE_BYTES) {
-      this.#length = this.#bytes.write(text.slice(at, at + KV_SLICE_BYTES), 0, "latin1");
-      if (at + KV_SLICE_BYTES < text.length) await this.flush();
+    for (let at = 0; at < text.length; at += KV_SNAPSHOT_BATCH_BYTES) {
+      this.#length = this.#bytes.write(text.slice(at, at + KV_SNAPSHOT_BATCH_BYTES), 0, "latin1");
+      if (at + KV_SNAPSHOT_BATCH_BYTES < text.length) await this.flush();
     }
   }
 }
@@ -122,9 +122,9 @@ export async function readKvSnapshot(
 ): Promise<void> {
   const decoder = new KvSnapshotDecoder((key, value) => store.set(key, value.toString("latin1"), value));
   for await (const chunk of source) {
-    for (let at = 0; at < chunk.length; at += KV_SLICE_BYTES) {
+    for (let at = 0; at < chunk.length; at += KV_SNAPSHOT_BATCH_BYTES) {
       options.signal.throwIfAborted();
-      decoder.feed(chunk.subarray(at, at + KV_SLICE_BYTES));
+      decoder.feed(chunk.subarray(at, at + KV_SNAPSHOT_BATCH_BYTES));
       await options.giveWay?.();
     }
   }
@@ -133,14 +133,14 @@ export async function readKvSnapshot(
 }
 
 /** Throws MalformedError if the pairs do not match the snapshot's header. */
-export function checkKvSnapshot(found: KvSnapshotHead, head: KvSnapshotHead): void {
+export function checkKvSnapshot(found: KvSnapshotHeader, head: KvSnapshotHeader): void {
   if (found.count !== head.count)
     throw new MalformedError(`kv snapshot has ${found.count} pairs, expected ${head.count}`);
   if (found.hash !== head.hash) throw new MalformedError(`kv snapshot hash is ${found.hash}, not ${head.hash}`);
 }
 
 /** The number of pairs and the state hash, as in the header of a snapshot. */
-export interface KvSnapshotHead {
+export interface KvSnapshotHeader {
   readonly count: number;
   readonly hash: string;
 }
@@ -157,7 +157,7 @@ export class KvSnapshotDecoder {
   #have = 0;
   /** The minimum number of bytes that the next item needs. */
   #need = 14;
-  #header: KvSnapshotHead | undefined;
+  #header: KvSnapshotHeader | undefined;
 
   constructor(onPair: (key: string, value: Buffer) => void) {
     this.#onPair = onPair;
@@ -179,7 +179,7 @@ export class KvSnapshotDecoder {
   }
 
   /** Call it after the last chunk. The caller must compare the pairs with the returned count and hash. */
-  finish(): KvSnapshotHead {
+  finish(): KvSnapshotHeader {
     if (this.#header === undefined || this.#have > 0) throw new MalformedError("kv snapshot ends within an item");
     return this.#header;
   }

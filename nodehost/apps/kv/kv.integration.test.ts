@@ -12,11 +12,11 @@ import {
   encodeKvCommand,
   encodeKvNumber,
   encodeKvQuery,
+  encodeKvText,
   KV_VALUE_BYTES_MAX,
   KvStatus,
-  kvBytes,
 } from "./kv-codec.js";
-import { KV_SLICE_STEPS } from "./kv-snapshot.js";
+import { KV_SNAPSHOT_BATCH_PAIRS_MAX } from "./kv-snapshot.js";
 import { KvStore } from "./kv-store.js";
 
 const NEVER = new AbortController().signal;
@@ -40,32 +40,32 @@ class Client {
   }
 
   put(key: string, value: string): number {
-    return this.run(encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) })).value;
+    return this.run(encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) })).value;
   }
 
   delete(key: string): number {
-    return this.run(encodeKvCommand({ op: "delete", key: kvBytes(key) })).value;
+    return this.run(encodeKvCommand({ op: "delete", key: encodeKvText(key) })).value;
   }
 
   append(key: string, value: string): { value: number; data: string | undefined } {
-    return this.run(encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) }));
+    return this.run(encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) }));
   }
 
   cas(key: string, expected: string | undefined, value: string): { value: number; data: string | undefined } {
-    const wanted = expected === undefined ? undefined : kvBytes(expected);
+    const wanted = expected === undefined ? undefined : encodeKvText(expected);
     return this.run(
-      encodeKvCommand({ op: "compareAndSet", key: kvBytes(key), expected: wanted, value: kvBytes(value) }),
+      encodeKvCommand({ op: "compareAndSet", key: encodeKvText(key), expected: wanted, value: encodeKvText(value) }),
     );
   }
 
   get(key: string): string | undefined {
-    const answer = decodeKvAnswer(this.machine.lookup(encodeKvQuery({ op: "get", key: kvBytes(key) })));
+    const answer = decodeKvAnswer(this.machine.lookup(encodeKvQuery({ op: "get", key: encodeKvText(key) })));
     return answer.found ? Buffer.from(answer.bytes).toString() : undefined;
   }
 
   count(prefix = ""): number {
     return decodeKvNumber(
-      decodeKvAnswer(this.machine.lookup(encodeKvQuery({ op: "count", prefix: kvBytes(prefix) }))).bytes,
+      decodeKvAnswer(this.machine.lookup(encodeKvQuery({ op: "count", prefix: encodeKvText(prefix) }))).bytes,
     );
   }
 }
@@ -135,7 +135,7 @@ test("malformed commands and queries are refused without an exception, and chang
 test("append never grows a value beyond the limit", () => {
   const kv = new Client();
   const big = new Uint8Array(KV_VALUE_BYTES_MAX - 1).fill(65);
-  const key = kvBytes("big");
+  const key = encodeKvText("big");
   assert.equal(kv.run(encodeKvCommand({ op: "put", key, value: big })).value, KvStatus.Ok);
   assert.equal(kv.append("big", "ab").value, KvStatus.TooBig);
   assert.equal(kv.append("big", "a").value, KvStatus.Ok);
@@ -196,8 +196,8 @@ test("P39: the hash depends only on the pairs, not on their history", () => {
 test("passes the state machine conformance check", async () => {
   const commands: Uint8Array[] = [Uint8Array.of(77)];
   for (let i = 0; i < 120; i++) {
-    const key = kvBytes(`k${i % 13}`);
-    const value = kvBytes(`v${i}`.repeat(i % 7));
+    const key = encodeKvText(`k${i % 13}`);
+    const value = encodeKvText(`v${i}`.repeat(i % 7));
     if (i % 4 === 0) commands.push(encodeKvCommand({ op: "put", key, value }));
     else if (i % 4 === 1) commands.push(encodeKvCommand({ op: "append", key, value }));
     else if (i % 4 === 2) commands.push(encodeKvCommand({ op: "compareAndSet", key, expected: undefined, value }));
@@ -215,9 +215,9 @@ test("a snapshot has the state of the moment it was prepared, whatever happens b
       async (initial, steps) => {
         const store = new KvStore();
         const change = ({ op, key, value }: { op: number; key: number; value: number }): void => {
-          if (op === 0) store.set(`k${key}`, `v${value}`, kvBytes(`v${value}`));
+          if (op === 0) store.set(`k${key}`, `v${value}`, encodeKvText(`v${value}`));
           else if (op === 1) store.delete(`k${key}`);
-          else store.append(`k${key}`, "+", kvBytes("+"));
+          else store.append(`k${key}`, "+", encodeKvText("+"));
         };
         for (const key of initial) change({ op: 0, key, value: 0 });
         const before = new Map([...store.keys()].map((key) => [key, store.get(key)?.value]));
@@ -283,7 +283,10 @@ longTest("200,000 keys: slices are bounded, updates continue, and only changed p
   const kv = new Client();
   const entries = [];
   for (let i = 0; i < 200_000; i++) {
-    entries.push({ index: i, cmd: encodeKvCommand({ op: "put", key: kvBytes(`key-${i}`), value: kvBytes(`v${i}`) }) });
+    entries.push({
+      index: i,
+      cmd: encodeKvCommand({ op: "put", key: encodeKvText(`key-${i}`), value: encodeKvText(`v${i}`) }),
+    });
   }
   kv.machine.update(entries);
   const hash = kv.machine.getHash();
@@ -310,8 +313,8 @@ longTest("200,000 keys: slices are bounded, updates continue, and only changed p
   const pairs = chunks.slice(1);
   const pairBytesMax = 6 + "key-199999".length + "v199999".length;
   for (const chunk of pairs)
-    assert.ok(chunk.length <= KV_SLICE_STEPS * pairBytesMax, `${chunk.length} bytes in a slice`);
-  assert.ok(pairs.length >= 200_000 / KV_SLICE_STEPS, `${pairs.length} slices`);
+    assert.ok(chunk.length <= KV_SNAPSHOT_BATCH_PAIRS_MAX * pairBytesMax, `${chunk.length} bytes in a slice`);
+  assert.ok(pairs.length >= 200_000 / KV_SNAPSHOT_BATCH_PAIRS_MAX, `${pairs.length} slices`);
   assert.ok(updates >= 190);
   assert.ok(view.keptCount <= 3 * updates, `${view.keptCount} old forms for ${updates} rounds of updates`);
   const copy = await restored(Buffer.concat(chunks));

@@ -5,13 +5,13 @@
  * Invariants: `update` is deterministic and never throws, whatever the command; the state hash is updated with each
  * command.
  */
-import { ONLY_DELETES } from "../../../shared/types/capacity.js";
+import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { MEMORY_USE, type MemoryUse } from "../../../shared/types/heap.js";
-import { REPLAY_BYTES } from "../../../shared/types/storage.js";
+import { REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type { App, ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/index.js";
 import { decodeKvCommand } from "./kv-codec.js";
 import { answerKvQuery, applyKvCommand, bytesToLatin1 } from "./kv-commands.js";
-import { KV_SLICE_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
+import { KV_SNAPSHOT_BATCH_BYTES, readKvSnapshot, writeKvSnapshot } from "./kv-snapshot.js";
 import { KvStore, KvView } from "./kv-store.js";
 
 /** Options of the state machines of `kv` and `kv-disk`. */
@@ -31,7 +31,7 @@ export function kvApp(options: KvOptions = {}): App {
 /** The state machine of the app `kv`: a key-value map in memory. */
 export class KvMachine implements ConcurrentStateMachine {
   /** @internal */
-  readonly pieceBytes = KV_SLICE_BYTES;
+  readonly pieceBytes = KV_SNAPSHOT_BATCH_BYTES;
   readonly #options: KvOptions;
   #store = new KvStore();
   #replayBytes = 0;
@@ -76,7 +76,7 @@ export class KvMachine implements ConcurrentStateMachine {
   }
 
   /** @internal */
-  [REPLAY_BYTES](): number {
+  [REPLAY_COST_BYTES](): number {
     return this.#replayBytes;
   }
 
@@ -84,7 +84,7 @@ export class KvMachine implements ConcurrentStateMachine {
    * True if the command cannot make the state larger. That covers deletions, and also commands that replace a value
    * with one of the same or a smaller size.
    */
-  [ONLY_DELETES](cmd: Uint8Array): boolean {
+  [IS_DELETE_ONLY_COMMAND](cmd: Uint8Array): boolean {
     const command = decodeKvCommand(cmd);
     if (command === undefined || command.op === "delete") return true;
     const old = command.op === "append" ? undefined : this.#store.get(bytesToLatin1(command.key));

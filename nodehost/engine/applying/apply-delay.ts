@@ -5,7 +5,7 @@
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 
 /** A committed entry counts as late if it waits this long until it is applied. */
-export const LATE_MS = 100;
+export const APPLY_LATE_AFTER_MS = 100;
 /** Weight of the newest entry in the moving average. */
 const NEWEST = 0.25;
 /**
@@ -74,7 +74,7 @@ export class ApplyDelay {
     const delayMs = nowMs - this.#sinceMs;
     this.#index = 0;
     this.#meanMs += NEWEST * (delayMs - this.#meanMs);
-    if (delayMs < LATE_MS) return;
+    if (delayMs < APPLY_LATE_AFTER_MS) return;
     this.#bucketMs = Math.min(BUCKET_MS_MAX, this.#levelMs(this.#sinceMs) + Math.min(delayMs, ENTRY_MS_MAX));
     this.lastLateMs = nowMs;
     this.#lastLateDelayMs = delayMs;

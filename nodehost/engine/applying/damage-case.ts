@@ -8,7 +8,7 @@
  * - That voter must keep up with the log. A lagging voter may need a snapshot, which only this replica could send.
  */
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
-import type { Damage } from "../../rsm/index.js";
+import type { StateMachineCorruption } from "../../rsm/index.js";
 import { PROGRESS_ANSWER_TTL_MS, type VoterProgress } from "./diagnosis.js";
 
 /** Tracks the healthy voters on behalf of one damaged replica. All times exclude stalls of this process. */
@@ -33,7 +33,7 @@ export class DamagedReplicaTracker {
     if (applied >= this.#appliedBefore) this.#healthy.set(from, { mayLead, atMs: nowMs });
   }
 
-  poll(damage: Damage, applied: Index, nowMs: TimeMs): void {
+  poll(damage: StateMachineCorruption, applied: Index, nowMs: TimeMs): void {
     this.#appliedBefore = this.#applied;
     this.#applied = applied;
     for (const [id, { atMs }] of this.#healthy) if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#healthy.delete(id);

@@ -12,12 +12,12 @@
  */
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
-import { LATE_MS } from "./apply-delay.js";
+import { APPLY_LATE_AFTER_MS } from "./apply-delay.js";
 
 /**
  * A replica counts as stalled if it is still working on an entry this long after another voter has applied that entry.
  */
-export const STALLED_MS = 2_000;
+export const APPLY_STALLED_AFTER_MS = 2_000;
 /**
  * A replica is "stuck" if committed entries wait to be applied and it makes no progress for this long. The exception is
  * a replica that counts as "stalled" because another voter is ahead.
@@ -97,7 +97,7 @@ export class ApplyDiagnosis {
       if (nowMs - atMs > PROGRESS_ANSWER_TTL_MS) this.#voters?.delete(id);
     this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
     this.#askedDelayMs = symptoms.delayMs;
-    const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= STALLED_MS;
+    const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= APPLY_STALLED_AFTER_MS;
     // A follower does not count as stuck while it saves or restores a snapshot, because it keeps no client waiting.
     const isStuck = nowMs - this.#standsSinceMs >= STUCK_MS && (isLeader || !isSnapshotting);
     this.kind = isStalled ? "stalled" : isStuck ? "stuck" : this.#isSlow ? "slow" : undefined;
@@ -119,17 +119,22 @@ export class ApplyDiagnosis {
   /**
    * True if the replica often applies late and another voter is much faster. A follower that is not holding back
    * proposals (`isHoldingBack`) is assumed to keep no caller waiting, so it counts as slow only once its delay reaches
-   * `STALLED_MS`.
+   * `APPLY_STALLED_AFTER_MS`.
    */
   #becomesSlow({ isOftenLate, isLeader, isHoldingBack, isSnapshotting, delayMs }: ApplyMeasurements): boolean {
-    if (!isOftenLate || isSnapshotting || delayMs < (isLeader || isHoldingBack ? LATE_MS : STALLED_MS)) return false;
+    if (
+      !isOftenLate ||
+      isSnapshotting ||
+      delayMs < (isLeader || isHoldingBack ? APPLY_LATE_AFTER_MS : APPLY_STALLED_AFTER_MS)
+    )
+      return false;
     // The answers are one poll old. If a long batch has begun since then, an equally slow voter would look much faster.
     const comparedMs = Math.min(delayMs, this.#askedDelayMs);
     return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= comparedMs && (voter.mayLead || !isLeader));
   }
 
   #staysSlow({ delayMs, sinceLateMs, isBehind, isHoldingBack }: ApplyMeasurements): boolean {
-    const isQuick = delayMs < LATE_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind);
+    const isQuick = delayMs < APPLY_LATE_AFTER_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind);
     if (isQuick && !isHoldingBack) return false;
     return this.#someVoter((voter) => (SLOW_FACTOR / 2) * voter.delayMs <= delayMs);
   }

@@ -14,18 +14,18 @@ import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
 import {
   type DeletionAwareStateMachine,
   HAS_FREE_PAGES,
-  ONLY_DELETES,
+  IS_DELETE_ONLY_COMMAND,
   type ShardCapacity,
   type WriteRefusal,
 } from "../../../shared/types/capacity.js";
-import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
+import type { DiskReserveState, DiskState } from "../../../shared/types/disk-state.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { RequestState } from "../requests/requests.js";
-import { type Answer, decideCapacity, SHORTAGES, type Shortage, type WriterKind } from "./answer.js";
+import { type Answer, decideShortagePolicy, SHORTAGE_POLICIES, type Shortage, type WriterKind } from "./answer.js";
 import { HeapMonitor } from "./heap-monitor.js";
 import { LogMonitor } from "./log-monitor.js";
 import { LogShrinker } from "./log-shrinker.js";
-import type { CapacityParts, HostedReplica } from "./ports.js";
+import type { CapacityParts, CapacityReplica } from "./ports.js";
 import { SnapshotSpaceGuard } from "./snapshot-space.js";
 import { WriteBudget } from "./write-budget.js";
 
@@ -43,7 +43,7 @@ const HANDOVER_PAUSE = 5;
 const FIRST_ENTRY_BYTES_MAX = 4096;
 
 /** Decides which writes the replicas of this host accept while disk, log or memory is short. */
-export class Capacity {
+export class CapacityGuard {
   readonly heap: HeapMonitor;
   readonly copies: SnapshotSpaceGuard;
   readonly shrinker: LogShrinker;
@@ -53,12 +53,12 @@ export class Capacity {
   readonly #diskGauge: Gauge;
   readonly #held: Counter;
   #wasDiskFull = false;
-  #reserve: ReserveState = "whole";
+  #reserve: DiskReserveState = "whole";
   /**
    * The replicas that have refused an object write since the disk became full, each with the earliest time for its next
    * attempt to transfer its leadership.
    */
-  readonly #refusing = new Map<HostedReplica, TimeMs>();
+  readonly #refusing = new Map<CapacityReplica, TimeMs>();
   /** The last "only deletions" error. It is reused, because every waiting task asks for it repeatedly. */
   #onlyDeletions: { readonly shardId: ShardId; readonly error: OpError } | undefined;
 
@@ -108,9 +108,9 @@ export class Capacity {
     this.writes.wake();
   }
 
-  answerOf(replica: HostedReplica, writer = writerKindOf(replica)): Answer {
+  answerOf(replica: CapacityReplica, writer = writerKindOf(replica)): Answer {
     const shortages = this.#shortagesOf(replica);
-    return decideCapacity(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
+    return decideShortagePolicy(shortages, writer, shortages.length > 0 && this.#refusing.has(replica));
   }
 
   /** Returns the interface through which the objects of a running replica ask whether they may write. */
@@ -127,22 +127,22 @@ export class Capacity {
   }
 
   /** Describes which writes the replica refuses and why, for reports. Undefined if it accepts all writes. */
-  refusalOf(replica: HostedReplica): WriteRefusal | undefined {
+  refusalOf(replica: CapacityReplica): WriteRefusal | undefined {
     const answer = this.answerOf(replica);
     if (answer.accepts === "all") return undefined;
     const { accepts, shortage, takesEntries } = answer;
-    const { cause } = SHORTAGES[shortage];
+    const { cause } = SHORTAGE_POLICIES[shortage];
     return { accepts, cause, peerId: cause === "heap" ? (this.heap.fullOf(replica)?.peerId ?? "") : "", takesEntries };
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  whyLogGrows(replica: HostedReplica): string {
+  whyLogGrows(replica: CapacityReplica): string {
     return this.#log.why(replica);
   }
 
   /** The error for a request, or undefined if it may be proposed. */
   check(
-    replica: HostedReplica,
+    replica: CapacityReplica,
     request: RequestState,
     type: EntryType,
     commands: readonly Uint8Array[],
@@ -160,8 +160,8 @@ export class Capacity {
    * of replicated objects never wait here, because they have already checked the budget with `hasRoom`. Writes of
    * custom state machines are not counted.
    */
-  reserve(replica: HostedReplica, request: RequestState, bytes: number): boolean {
-    if (machineOf(replica)[ONLY_DELETES] === undefined) {
+  reserve(replica: CapacityReplica, request: RequestState, bytes: number): boolean {
+    if (machineOf(replica)[IS_DELETE_ONLY_COMMAND] === undefined) {
       this.writes.requeue(replica);
       return true;
     }
@@ -173,11 +173,11 @@ export class Capacity {
   /**
    * True if `check` and `reserve` would accept every command of this replica, and would not have to count the command.
    */
-  isUnlimited(replica: HostedReplica): boolean {
-    return machineOf(replica)[ONLY_DELETES] === undefined && this.#shortagesOf(replica).length === 0;
+  isUnlimited(replica: CapacityReplica): boolean {
+    return machineOf(replica)[IS_DELETE_ONLY_COMMAND] === undefined && this.#shortagesOf(replica).length === 0;
   }
 
-  #hasRoom(replica: HostedReplica, bytes: number): boolean {
+  #hasRoom(replica: CapacityReplica, bytes: number): boolean {
     const hasRoom = this.writes.hasRoom(replica, bytes);
     if (!hasRoom) this.#held.add(1);
     return hasRoom;
@@ -188,10 +188,10 @@ export class Capacity {
    * transfer its leadership to a voter with free space. While deletions are accepted, `HANDOVER_PAUSE` limits how often
    * it tries.
    */
-  #refuse(replica: HostedReplica, answer: Answer): OpError {
+  #refuse(replica: CapacityReplica, answer: Answer): OpError {
     const { env, handovers } = this.#parts;
     assert(answer.accepts !== "all", "a refused write has a shortage");
-    if (answer.accepts === "nothing" || SHORTAGES[answer.shortage].cause !== "disk") {
+    if (answer.accepts === "nothing" || SHORTAGE_POLICIES[answer.shortage].cause !== "disk") {
       if (answer.accepts === "nothing" && answer.handover !== "never") handovers.begin(replica);
       return this.#errorOf(replica, answer.shortage);
     }
@@ -218,7 +218,7 @@ export class Capacity {
   /**
    * Lists the replica's current shortages. Runs for every proposal, so it allocates nothing while there is no shortage.
    */
-  #shortagesOf(replica: HostedReplica): readonly Shortage[] {
+  #shortagesOf(replica: CapacityReplica): readonly Shortage[] {
     let shortages = this.#log.shortagesOf(replica);
     const { room } = this.#parts.wal;
     if (room !== "ample") shortages = pushOrCreate(shortages, room === "none" ? "logFull" : "logShort");
@@ -228,12 +228,12 @@ export class Capacity {
     return full === undefined ? shortages : pushOrCreate(shortages, full.limit === "heap" ? "heapFull" : "memoryFull");
   }
 
-  #needsReserve(replica: HostedReplica): boolean {
+  #needsReserve(replica: CapacityReplica): boolean {
     const hasFreePages = machineOf(replica)[HAS_FREE_PAGES]?.();
     return hasFreePages !== undefined && (this.#reserve === "low" || !hasFreePages);
   }
 
-  #errorOf(replica: HostedReplica, shortage: Shortage): OpError {
+  #errorOf(replica: CapacityReplica, shortage: Shortage): OpError {
     switch (shortage) {
       case "fillsLog":
       case "overfillsLog":
@@ -249,7 +249,7 @@ export class Capacity {
     }
   }
 
-  #onlyDeletionsError({ shardId }: HostedReplica): OpError {
+  #onlyDeletionsError({ shardId }: CapacityReplica): OpError {
     if (this.#onlyDeletions?.shardId !== shardId) {
       const what = `shard ${shardId} takes only commands that delete rows or remove objects, and add nothing`;
       this.#onlyDeletions = { shardId, error: new OpError("DL_ERR_DISK_FULL", what) };
@@ -270,18 +270,18 @@ export class Capacity {
 
 const NO_MACHINE: DeletionAwareStateMachine = {};
 
-function machineOf({ rsm }: HostedReplica): DeletionAwareStateMachine {
+function machineOf({ rsm }: CapacityReplica): DeletionAwareStateMachine {
   return rsm.machine ?? NO_MACHINE;
 }
 
 /** Returns "objects" if the replica runs replicated objects, and "others" for any other state machine. */
-export function writerKindOf(replica: HostedReplica): WriterKind {
+export function writerKindOf(replica: CapacityReplica): WriterKind {
   return machineOf(replica)[HAS_FREE_PAGES] === undefined ? "others" : "objects";
 }
 
-function addsData(replica: HostedReplica, commands: readonly Uint8Array[]): boolean {
+function addsData(replica: CapacityReplica, commands: readonly Uint8Array[]): boolean {
   const machine = machineOf(replica);
-  return commands.some((command) => machine[ONLY_DELETES]?.(command) === false);
+  return commands.some((command) => machine[IS_DELETE_ONLY_COMMAND]?.(command) === false);
 }
 
 /** True if the message carries log entries, unless it only begins a leader's term (see `FIRST_ENTRY_BYTES_MAX`). */

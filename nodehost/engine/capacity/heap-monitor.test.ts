@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { DISK_CACHE, MEMORY_USE } from "../../../shared/types/heap.js";
 import { HeapMonitor } from "./heap-monitor.js";
-import type { CapacityParts, HostedReplica } from "./ports.js";
+import type { CapacityParts, CapacityReplica } from "./ports.js";
 import { WriteBudget } from "./write-budget.js";
 
 const MIB = 2 ** 20;
@@ -22,7 +22,7 @@ test("large writes wait while the entries of another leader, once applied, would
   const passing = (): number[] => {
     nowMs += 1_000;
     monitor.tick(nowMs);
-    return [100, MIB].filter((bytes) => budget.hasRoom(led as unknown as HostedReplica, bytes));
+    return [100, MIB].filter((bytes) => budget.hasRoom(led as unknown as CapacityReplica, bytes));
   };
 
   usedBytes = 100 * MIB;
@@ -48,7 +48,7 @@ test("the cache of shards on disk keeps its bound, yields to a full heap, and is
   };
   const monitor = new HeapMonitor({ env, replicas: new Map() } as unknown as CapacityParts);
   monitor.start();
-  monitor.started({ rsm: { onDisk: true, machine: { [DISK_CACHE]: cache } } } as unknown as HostedReplica);
+  monitor.started({ rsm: { onDisk: true, machine: { [DISK_CACHE]: cache } } } as unknown as CapacityReplica);
   const budgetAt = (liveMiB: number): number => {
     onCollected.mock.calls[0]?.arguments[0](liveMiB * MIB);
     return cache.bytesMax / MIB;

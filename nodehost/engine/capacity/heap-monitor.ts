@@ -16,17 +16,17 @@ import { OpError } from "../../../shared/errors.js";
 import type { HeapPulse } from "../../../shared/raft/pulse.js";
 import type { HostLoad } from "../../../shared/types/control.js";
 import {
-  cacheOf,
-  type DecodedCache,
-  HEAP_SHARES,
-  heapText,
+  type DecodedObjectCache,
+  HEAP_USE_THRESHOLDS,
+  heapUseText,
   MEMORY_USE,
   type MemoryReportingStateMachine,
+  objectCacheOf,
 } from "../../../shared/types/heap.js";
 import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { membersOf, roleOf } from "../../../shared/types/membership.js";
-import { type Hello, WIRE_VERSION_05 } from "../../transport/port.js";
-import type { CapacityParts, HostedReplica } from "./ports.js";
+import { type Hello, WIRE_VERSION_HEAP_PULSE } from "../../transport/port.js";
+import type { CapacityParts, CapacityReplica } from "./ports.js";
 import { ProcessMemory } from "./process-memory.js";
 
 /** The heap figures in a host's report. */
@@ -105,7 +105,7 @@ interface Data {
 }
 
 /** A host whose heap or memory is full. */
-export interface FullHost {
+export interface MemoryFullHost {
   /** The limit that was reached. Always "heap" for a peer, because peers do not say which limit they have reached. */
   readonly limit: Limit;
   /** Id of the full host; empty if it is this host. */
@@ -126,21 +126,21 @@ export class HeapMonitor {
   /** Heap use before any replica ran. */
   readonly #baseBytes: number;
   readonly #memory: ProcessMemory;
-  readonly #caches = new Set<DecodedCache>();
+  readonly #caches = new Set<DecodedObjectCache>();
   readonly #newReplicas = new Map<ShardId, NewReplica>();
   /** The peers that have reported a full heap, keyed by both host id and address. */
-  readonly #fullPeers = new Map<Target, FullHost & { readonly untilMs: TimeMs }>();
+  readonly #fullPeers = new Map<Target, MemoryFullHost & { readonly untilMs: TimeMs }>();
   #collections: TimerHandle | undefined;
   /** Live heap at the last garbage collection, including fragmentation and excluding the caches of decoded objects. */
   #liveBytes: number;
   #dataBytes = 0;
   /** The heap bytes attributed to each custom state machine at the last garbage collection. */
-  readonly #opaqueBytes = new WeakMap<HostedReplica, number>();
+  readonly #opaqueBytes = new WeakMap<CapacityReplica, number>();
   /** The heap use of the custom state machines, per byte of their snapshots. */
   #density = DENSITY.assumed;
   #collectedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Set while this host's heap or memory is full. */
-  #full: FullHost | undefined;
+  #full: MemoryFullHost | undefined;
   readonly #isFull: Record<Limit, boolean> = { heap: false, memory: false };
   readonly #hasWarned: Record<Limit, boolean> = { heap: false, memory: false };
   #writeBytesMax: number;
@@ -175,8 +175,8 @@ export class HeapMonitor {
     this.#collections?.cancel();
   }
 
-  started(replica: HostedReplica): void {
-    const cache = this.#heap && cacheOf(replica.rsm.machine);
+  started(replica: CapacityReplica): void {
+    const cache = this.#heap && objectCacheOf(replica.rsm.machine);
     if (cache === undefined || this.#caches.has(cache)) return;
     this.#caches.add(cache);
     this.#limitCaches(this.#estimate(this.#sum()));
@@ -189,7 +189,7 @@ export class HeapMonitor {
    * if there is no such host. The result is always undefined if the state machine does not report its memory use,
    * because Drumline cannot tell whether that state machine's commands add data.
    */
-  fullOf(replica: HostedReplica): FullHost | undefined {
+  fullOf(replica: CapacityReplica): MemoryFullHost | undefined {
     if (this.#full === undefined && this.#fullPeers.size === 0) return undefined;
     if (userOf(replica)?.[MEMORY_USE] === undefined) return undefined;
     if (this.#full !== undefined) return this.#full;
@@ -224,7 +224,7 @@ export class HeapMonitor {
   }
 
   #budgetAt(liveBytes: number): number {
-    const freeBytes = HEAP_SHARES.full * this.limitBytes - liveBytes;
+    const freeBytes = HEAP_USE_THRESHOLDS.full * this.limitBytes - liveBytes;
     return Math.max(IN_FLIGHT.least * this.limitBytes, IN_FLIGHT.share * freeBytes);
   }
 
@@ -233,7 +233,7 @@ export class HeapMonitor {
     { isFull, liveBytes, limitBytes }: HeapPulse,
   ): void {
     const untilMs = this.#parts.env.now() + PEER_FULL_MS;
-    const error = refusalBy(`the host at ${raftAddress}`, heapText(liveBytes, limitBytes), RAISE.either);
+    const error = refusalBy(`the host at ${raftAddress}`, heapUseText(liveBytes, limitBytes), RAISE.either);
     for (const target of [hostId, raftAddress]) {
       if (isFull) this.#fullPeers.set(target, { limit: "heap", peerId: hostId, error, untilMs });
       else this.#fullPeers.delete(target);
@@ -272,7 +272,7 @@ export class HeapMonitor {
    * says.
    */
   #giveUpForHeap(isFull: boolean): boolean {
-    const isExhausted = this.#liveBytes >= HEAP_SHARES.exhausted * this.limitBytes;
+    const isExhausted = this.#liveBytes >= HEAP_USE_THRESHOLDS.exhausted * this.limitBytes;
     return this.#giveUpNewest("heap", (replica, { liveBytesBefore }) => {
       // `replica` is undefined while the new replica is still starting. It may then be restoring a backup, so it is
       // abandoned only if the heap is exhausted, which is a higher threshold than full. A restore must be able to fill
@@ -284,13 +284,13 @@ export class HeapMonitor {
 
   #giveUpNewest(
     limit: Limit,
-    isToBlame: (replica: HostedReplica | undefined, expected: NewReplica) => boolean,
+    isToBlame: (replica: CapacityReplica | undefined, expected: NewReplica) => boolean,
   ): boolean {
     for (const [shardId, expected] of [...this.#newReplicas].reverse()) {
       const { replicaId, start } = expected;
       const replica = this.#parts.replicas.get(shardId);
       if (!isToBlame(replica, expected)) continue;
-      const what = `a copy of shard ${shardId} does not fit (${heapText(...this.#figuresOf(limit))})`;
+      const what = `a copy of shard ${shardId} does not fit (${heapUseText(...this.#figuresOf(limit))})`;
       const error = new OpError("DL_ERR_HEAP_FULL", `${what}: ${RAISE[limit]}, or add a host`);
       this.#parts.env.logger.warn({ shardId, replicaId, error: error.message }, "abandoned a new replica");
       this.#newReplicas.delete(shardId);
@@ -361,7 +361,7 @@ export class HeapMonitor {
     this.#tidyCaches();
     this.#checkMemory();
     const isFull = this.#isFull.heap;
-    const isNear = isFull || this.#pageBytes() >= HEAP_SHARES.full * this.limitBytes;
+    const isNear = isFull || this.#pageBytes() >= HEAP_USE_THRESHOLDS.full * this.limitBytes;
     // Return early on an idle host, because summing up the heap use of thousands of replicas (`#sum`) is too expensive
     // to do at every poll.
     if (!isNear && !hasWritten && this.#writeBytesMax > 0 && !this.#isSpokenFor) return;
@@ -375,7 +375,7 @@ export class HeapMonitor {
     // may lag on the shards that other hosts lead, so no host's heap reflects all accepted writes yet.
     const { comingBytes } = data;
     this.#isSpokenFor =
-      comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_SHARES.full * this.limitBytes;
+      comingBytes > this.#budgetAt(liveBytes) && liveBytes + comingBytes >= HEAP_USE_THRESHOLDS.full * this.limitBytes;
     const pauses = (nowMs - this.#collectedMs) / (PAUSE_MS_PER_MIB * Math.max(1, this.#liveBytes / 2 ** 20));
     if (!(isDoubtful && pauses >= 1) && !(isFull && pauses >= IDLE_PAUSES)) return;
     this.#collectedMs = nowMs;
@@ -405,8 +405,8 @@ export class HeapMonitor {
     const memory = this.#memory;
     memory.measure(() => this.#sum().outsideBytes);
     this.#warn("memory");
-    const isFull = memory.share >= HEAP_SHARES.full;
-    const isLarge = (replica: HostedReplica | undefined): boolean =>
+    const isFull = memory.share >= HEAP_USE_THRESHOLDS.full;
+    const isLarge = (replica: CapacityReplica | undefined): boolean =>
       ((replica && userOf(replica)?.[MEMORY_USE]?.().outsideBytes) ?? 0) >= GROWTH_SHARE * memory.limitBytes;
     if (isFull) this.#forgetMembers();
     if (!isFull || !this.#giveUpNewest("memory", isLarge)) this.#setFull("memory", isFull);
@@ -419,19 +419,19 @@ export class HeapMonitor {
   #warn(limit: Limit): void {
     const [usedBytes, limitBytes] = this.#figuresOf(limit);
     const hasWarned = this.#hasWarned[limit];
-    this.#hasWarned[limit] = usedBytes >= (HEAP_SHARES.nearlyFull - (hasWarned ? WARNING_GAP : 0)) * limitBytes;
+    this.#hasWarned[limit] = usedBytes >= (HEAP_USE_THRESHOLDS.nearlyFull - (hasWarned ? WARNING_GAP : 0)) * limitBytes;
     if (hasWarned || !this.#hasWarned[limit]) return;
-    const fields = { [limit]: heapText(usedBytes, limitBytes) };
+    const fields = { [limit]: heapUseText(usedBytes, limitBytes) };
     this.#parts.env.logger.warn(fields, `the ${limit} is nearly full: ${waysOut(RAISE[limit])}`);
   }
 
   #setFull(limit: Limit, isFull: boolean): void {
     if (isFull === this.#isFull[limit]) return;
     const { logger } = this.#parts.env;
-    const fields = { [limit]: heapText(...this.#figuresOf(limit)) };
+    const fields = { [limit]: heapUseText(...this.#figuresOf(limit)) };
     this.#isFull[limit] = isFull;
     const reached = this.#reached;
-    const error = reached && refusalBy("this host", heapText(...this.#figuresOf(reached)), RAISE[reached]);
+    const error = reached && refusalBy("this host", heapUseText(...this.#figuresOf(reached)), RAISE[reached]);
     this.#full = reached && error && { limit: reached, peerId: "", error };
     this.#gauges?.full.set(Number(reached !== undefined));
     if (isFull)
@@ -445,7 +445,9 @@ export class HeapMonitor {
   }
 
   #fills(liveBytes: number, { ownBytes }: Data): boolean {
-    return liveBytes >= HEAP_SHARES.full * this.limitBytes && ownBytes >= HEAP_SHARES.data * this.limitBytes;
+    return (
+      liveBytes >= HEAP_USE_THRESHOLDS.full * this.limitBytes && ownBytes >= HEAP_USE_THRESHOLDS.data * this.limitBytes
+    );
   }
 
   /** Estimates the live heap: the last measurement, adjusted by how much the shards' data has grown or shrunk since. */
@@ -465,8 +467,13 @@ export class HeapMonitor {
 
   #limitCaches(liveBytes: number): void {
     const free = (share: number): number => share * this.limitBytes - liveBytes;
-    let bytes = Math.max(0, free(DECODED.upTo), Math.min(DECODED.least * this.limitBytes, free(HEAP_SHARES.full)));
-    const boundOf = (cache: DecodedCache): number => Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
+    let bytes = Math.max(
+      0,
+      free(DECODED.upTo),
+      Math.min(DECODED.least * this.limitBytes, free(HEAP_USE_THRESHOLDS.full)),
+    );
+    const boundOf = (cache: DecodedObjectCache): number =>
+      Math.min(cache.boundBytes ?? this.limitBytes, this.limitBytes);
     // Divide `bytes` evenly among the caches. They are visited in the order of their own limits, so that the share that
     // a cache cannot use goes to the caches with higher limits.
     for (const [at, cache] of [...this.#caches].sort((a, b) => boundOf(a) - boundOf(b)).entries()) {
@@ -501,7 +508,7 @@ export class HeapMonitor {
     }
   }
 
-  #opaqueBytesOf(replica: HostedReplica): number {
+  #opaqueBytesOf(replica: CapacityReplica): number {
     return Math.round(this.#opaqueBytes.get(replica) ?? this.#density * snapshotSizeOf(replica));
   }
 
@@ -541,7 +548,7 @@ export class HeapMonitor {
       // Followers may have no connection with each other yet. Skip such a peer this time: `beat` opens a connection,
       // which the next notification can use.
       if (peer === undefined) transport.beat(target);
-      else if (peer.wireVersionMax >= WIRE_VERSION_05) transport.pulse(target, pulse);
+      else if (peer.wireVersionMax >= WIRE_VERSION_HEAP_PULSE) transport.pulse(target, pulse);
     }
     transport.flush();
     this.#toldMs = env.now();
@@ -552,7 +559,7 @@ export class HeapMonitor {
  * Returns the replica's state machine if its data is in this heap. A state machine with a `lost` property runs in a
  * worker thread, which has its own heap.
  */
-function userOf({ rsm: { machine, onDisk } }: HostedReplica): MemoryReportingStateMachine | undefined {
+function userOf({ rsm: { machine, onDisk } }: CapacityReplica): MemoryReportingStateMachine | undefined {
   return machine === undefined || onDisk || "lost" in machine ? undefined : machine;
 }
 
@@ -560,7 +567,7 @@ function userOf({ rsm: { machine, onDisk } }: HostedReplica): MemoryReportingSta
  * The heap use that the replica's state machine reports; 0 if its data is not in this heap. Undefined for a custom
  * state machine in this heap, because it reports nothing.
  */
-function ownBytesOf(replica: HostedReplica): number | undefined {
+function ownBytesOf(replica: CapacityReplica): number | undefined {
   const user = userOf(replica);
   if (user === undefined) return 0;
   const use = user[MEMORY_USE]?.();
@@ -568,7 +575,7 @@ function ownBytesOf(replica: HostedReplica): number | undefined {
 }
 
 /** The size of the replica's newest snapshot or, before its first snapshot, the size of its log. */
-function snapshotSizeOf({ snapshotter, rsm }: HostedReplica): number {
+function snapshotSizeOf({ snapshotter, rsm }: CapacityReplica): number {
   return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
 }
 

@@ -13,7 +13,7 @@ import type { TimeMs } from "../../../shared/types/ids.js";
 import type { QueuedProposal, RequestState } from "../requests/requests.js";
 
 /** The commands of one request, before they get their sequence numbers. */
-export type Proposal = Omit<QueuedProposal, "firstSequence">;
+export type UnsequencedProposal = Omit<QueuedProposal, "firstSequence">;
 
 /**
  * Why a proposal must wait:
@@ -25,7 +25,7 @@ export type Proposal = Omit<QueuedProposal, "firstSequence">;
 export type ProposalDelayReason = "memory" | "backlog" | "stall";
 
 /** Submits a proposal, or returns the error or obstacle that prevents it. */
-type Submit = (proposal: Proposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
+type Submit = (proposal: UnsequencedProposal, nowMs: TimeMs) => OpError | ProposalDelayReason | undefined;
 
 /**
  * Maximum size of the proposals that wait for the log (`backlog` or `stall`). This maximum is larger than the usual
@@ -39,7 +39,7 @@ export class DelayedProposals {
   readonly #submit: Submit;
   readonly #wait: QueueLoadShedder;
   /** Each proposal with its size in bytes, oldest first. */
-  readonly #held = new Map<Proposal, number>();
+  readonly #held = new Map<UnsequencedProposal, number>();
   #bytes = 0;
   #commands = 0;
   #earliestDeadlineMs: TimeMs = Number.POSITIVE_INFINITY;
@@ -66,7 +66,7 @@ export class DelayedProposals {
    * Queues a proposal, or returns the error with which it must be rejected instead. `obstacle` is undefined if the
    * proposal only waits for earlier proposals.
    */
-  add(proposal: Proposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
+  add(proposal: UnsequencedProposal, obstacle: ProposalDelayReason | undefined): OpError | undefined {
     const { request, commands } = proposal;
     this.#obstacle = obstacle ?? this.#obstacle;
     if (this.size === 0) this.#wait.reset(request.deadlineMs - request.timeoutMs);
@@ -145,7 +145,7 @@ export class DelayedProposals {
     }
   }
 
-  #remove(proposal: Proposal): void {
+  #remove(proposal: UnsequencedProposal): void {
     const bytes = this.#held.get(proposal);
     if (bytes === undefined) return;
     this.#held.delete(proposal);

@@ -11,7 +11,7 @@ import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { LogDiskUsage, ReportsDiskUsage } from "../../logdb/types.js";
 import type { Shortage } from "./answer.js";
-import type { HostedReplica } from "./ports.js";
+import type { CapacityReplica } from "./ports.js";
 
 /** How many replicas compact their logs at a time: enough to have another snapshot job ready when one ends. */
 const CONCURRENT_COMPACTIONS = 2 * LIMITS.snapshotSavesBudget;
@@ -34,7 +34,7 @@ export interface LogMonitorPorts {
   readonly logDb: LogDb & ReportsDiskUsage;
   readonly logger: Logger;
   readonly now: () => TimeMs;
-  readonly replica: (shardId: ShardId) => HostedReplica | undefined;
+  readonly replica: (shardId: ShardId) => CapacityReplica | undefined;
 }
 
 /**
@@ -50,12 +50,12 @@ export interface LogMonitorPorts {
  */
 export class LogMonitor {
   readonly #ports: LogMonitorPorts;
-  readonly #relieving = new Set<HostedReplica>();
-  readonly #failures = new Map<HostedReplica, Failure>();
+  readonly #relieving = new Set<CapacityReplica>();
+  readonly #failures = new Map<CapacityReplica, Failure>();
   /** The replicas that use more than their fair share of the log. */
-  #heavy: ReadonlySet<HostedReplica> = new Set();
+  #heavy: ReadonlySet<CapacityReplica> = new Set();
   /** The replicas that use far more than their fair share of the log. */
-  #overfull: ReadonlySet<HostedReplica> = new Set();
+  #overfull: ReadonlySet<CapacityReplica> = new Set();
   #isCrowded = false;
   /** The replicas that had entries in the oldest segment at the last check, and have not been asked to compact yet. */
   #waiting: ReplicaKey[] = [];
@@ -89,7 +89,7 @@ export class LogMonitor {
   }
 
   /** Returns the shortages of log space that affect this replica (see answer.ts). The caller may extend the list. */
-  shortagesOf(replica: HostedReplica): readonly Shortage[] {
+  shortagesOf(replica: CapacityReplica): readonly Shortage[] {
     if (!this.isShort) return EMPTY_LIST;
     const ofHost: readonly Shortage[] = this.#isCrowded ? ["logCrowded"] : EMPTY_LIST;
     if (!this.#heavy.has(replica)) return ofHost;
@@ -98,7 +98,7 @@ export class LogMonitor {
   }
 
   /** The error for the writes of a replica that lacks log space. */
-  errorOf(replica: HostedReplica): OpError {
+  errorOf(replica: CapacityReplica): OpError {
     const what = `shard ${replica.shardId} fills the log of this host; ${this.#causeOf(replica)}`;
     return new OpError(
       "DL_ERR_SYSTEM_BUSY",
@@ -107,13 +107,13 @@ export class LogMonitor {
   }
 
   /** Why the replica keeps the log from shrinking; empty if it does not. */
-  why(replica: HostedReplica): string {
+  why(replica: CapacityReplica): string {
     if (this.#heavy.has(replica))
       return `writes are refused, as it fills the log of this host; ${this.#causeOf(replica)}`;
     return this.#failures.has(replica) ? `the log of this host grows; ${this.#causeOf(replica)}` : "";
   }
 
-  #causeOf(replica: HostedReplica): string {
+  #causeOf(replica: CapacityReplica): string {
     const failure = this.#failures.get(replica);
     return failure === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${failure.error}`;
   }
@@ -136,8 +136,8 @@ export class LogMonitor {
    * Returns the running replicas that use more than their fair share of `segments` log segments. The result is empty if
    * that many segments can hold all the entries that the replicas still need.
    */
-  #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<HostedReplica> {
-    const above = new Set<HostedReplica>();
+  #above(use: LogDiskUsage | undefined, segments: number): ReadonlySet<CapacityReplica> {
+    const above = new Set<CapacityReplica>();
     if (use === undefined) return above;
     const excess = (use.neededBytes / use.bytes) * (use.segments / segments);
     if (excess <= 1) return above;
@@ -152,7 +152,7 @@ export class LogMonitor {
     return above;
   }
 
-  running({ shardId, replicaId }: ReplicaKey): HostedReplica | undefined {
+  running({ shardId, replicaId }: ReplicaKey): CapacityReplica | undefined {
     const replica = this.#ports.replica(shardId);
     return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
   }
@@ -166,7 +166,7 @@ export class LogMonitor {
     }
   }
 
-  #relieve(replica: HostedReplica): void {
+  #relieve(replica: CapacityReplica): void {
     const failure = this.#failures.get(replica);
     if (this.#relieving.has(replica) || (failure !== undefined && this.#ports.now() < failure.retryAtMs)) return;
     this.#relieving.add(replica);
@@ -187,7 +187,7 @@ export class LogMonitor {
       });
   }
 
-  #failed(replica: HostedReplica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
+  #failed(replica: CapacityReplica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
     const before = this.#failures.get(replica);
     const error = cause?.error;
     if (cause === undefined || !replica.working) {

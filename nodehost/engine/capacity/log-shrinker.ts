@@ -8,7 +8,7 @@ import { errorText, isOpError } from "../../../shared/errors.js";
 import type { DiskState } from "../../../shared/types/disk-state.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { ReportsDiskUsage, ShrinkableLog } from "../../logdb/types.js";
-import type { HostedReplica } from "./ports.js";
+import type { CapacityReplica } from "./ports.js";
 
 const MIB = 1024 * 1024;
 /** A segment, one file of the log, takes at most this share of the disk space that is available to the log. */
@@ -31,7 +31,7 @@ const RETRY_MS = 3_000;
 export interface LogShrinkerPorts {
   readonly env: Pick<Env, "now" | "logger">;
   readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & ReportsDiskUsage & ShrinkableLog;
-  running(key: ReplicaKey): HostedReplica | undefined;
+  running(key: ReplicaKey): CapacityReplica | undefined;
 }
 
 /** Makes a host's log return disk space to the file system, when the disk fills up or on request. */

@@ -9,7 +9,7 @@ import type { ReplicaPorts } from "../common/ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 
 /** The part of a replica that the capacity checks need. See `Replica` in replica.ts for the meaning of each field. */
-export interface HostedReplica {
+export interface CapacityReplica {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
   readonly app: string;
@@ -31,8 +31,8 @@ export interface HostedReplica {
 
 /** The parts of the engine that `Capacity` and its monitors use. */
 export interface CapacityParts extends Pick<ReplicaPorts, "env" | "logDb" | "wal" | "transport"> {
-  readonly replicas: ReadonlyMap<ShardId, HostedReplica>;
-  readonly handovers: { begin(replica: HostedReplica): void };
+  readonly replicas: ReadonlyMap<ShardId, CapacityReplica>;
+  readonly handovers: { begin(replica: CapacityReplica): void };
   /** Stops a new replica that does not fit on this host, and reports `error` as the replica's fault. */
-  readonly giveUp: (replica: HostedReplica, error: OpError) => void;
+  readonly giveUp: (replica: CapacityReplica, error: OpError) => void;
 }

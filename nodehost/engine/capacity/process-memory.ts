@@ -3,7 +3,7 @@
  * bytes of these arrays are outside of V8's heap, so the heap limit does not bound them.
  */
 import type { Heap } from "../../../shared/env/env.js";
-import { HEAP_SHARES } from "../../../shared/types/heap.js";
+import { HEAP_USE_THRESHOLDS } from "../../../shared/types/heap.js";
 
 /**
  * If the shards' off-heap data (Uint8Arrays) takes less than this share of the memory limit, that data is not what
@@ -37,7 +37,7 @@ export class ProcessMemory {
    */
   measure(outsideBytes: () => number): void {
     const residentBytes = this.#heap?.process?.residentBytes() ?? 0;
-    const bytes = residentBytes < HEAP_SHARES.nearlyFull * this.limitBytes ? 0 : outsideBytes();
+    const bytes = residentBytes < HEAP_USE_THRESHOLDS.nearlyFull * this.limitBytes ? 0 : outsideBytes();
     this.#peakOutsideBytes = bytes === 0 ? 0 : Math.max(this.#peakOutsideBytes, bytes);
     // Do not count memory that deletions have freed: the allocator may keep it, but reuses it for the next writes.
     const freedBytes = this.#peakOutsideBytes - bytes;

@@ -8,7 +8,7 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { bytesText } from "../../../shared/text/size-text.js";
-import type { HostedReplica } from "./ports.js";
+import type { CapacityReplica } from "./ports.js";
 
 /**
  * Free disk space that a snapshot transfer must leave for the log and for clients. For a snapshot smaller than this,
@@ -18,17 +18,17 @@ const MARGIN_BYTES = 4 * 1024 * 1024;
 
 /** Aborts an incoming snapshot for a new replica as soon as the rest of it will not fit on the disk. */
 export class SnapshotSpaceGuard {
-  readonly #giveUp: (replica: HostedReplica, error: OpError) => void;
+  readonly #giveUp: (replica: CapacityReplica, error: OpError) => void;
   /**
    * Bytes that each transfer has yet to write. An on-disk state machine writes its state once more when it restores the
    * snapshot.
    */
-  readonly #owedBytes = new Map<HostedReplica, number>();
+  readonly #owedBytes = new Map<CapacityReplica, number>();
   /** Free space above the disk reserve at the last poll of the disk, minus the bytes received since. */
   #roomBytes = Number.POSITIVE_INFINITY;
 
   /** `giveUp` stops a replica, and reports the given error as its fault. */
-  constructor(giveUp: (replica: HostedReplica, error: OpError) => void) {
+  constructor(giveUp: (replica: CapacityReplica, error: OpError) => void) {
     this.#giveUp = giveUp;
   }
 
@@ -45,7 +45,7 @@ export class SnapshotSpaceGuard {
    * snapshot, or 0 if unknown.
    */
   async *checked(
-    replica: HostedReplica,
+    replica: CapacityReplica,
     sizeBytes: number,
     chunks: AsyncIterable<Uint8Array>,
   ): AsyncGenerator<Uint8Array> {
@@ -59,7 +59,7 @@ export class SnapshotSpaceGuard {
     }
   }
 
-  #check(replica: HostedReplica, sizeBytes: number, receivedBytes: number): void {
+  #check(replica: CapacityReplica, sizeBytes: number, receivedBytes: number): void {
     this.#owedBytes.set(replica, sizeBytes - receivedBytes + (replica.rsm.onDisk ? sizeBytes : 0));
     let neededBytes = Math.min(MARGIN_BYTES, sizeBytes);
     for (const bytes of this.#owedBytes.values()) neededBytes += bytes;

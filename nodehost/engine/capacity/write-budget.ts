@@ -8,7 +8,7 @@
  */
 import { SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
 import type { RequestState } from "../requests/requests.js";
-import type { HostedReplica } from "./ports.js";
+import type { CapacityReplica } from "./ports.js";
 
 /**
  * Requests below this size do not count against the budget, which saves an `onSettled` listener for each of them. Their
@@ -29,12 +29,12 @@ export interface WriteBudgetSource {
 /** Limits the total size of a host's writes that are proposed but not applied yet. */
 export class WriteBudget {
   readonly #source: WriteBudgetSource;
-  readonly #own = new Map<HostedReplica, number>();
+  readonly #own = new Map<CapacityReplica, number>();
   /**
    * The replicas whose writes are waiting. The replica that has waited longest comes first. Each replica maps to a
    * function that retries its writes, and returns false once none of those writes is waiting.
    */
-  readonly #waiting = new Map<HostedReplica, () => boolean>();
+  readonly #waiting = new Map<CapacityReplica, () => boolean>();
   #bytes = 0;
 
   constructor(source: WriteBudgetSource) {
@@ -53,7 +53,7 @@ export class WriteBudget {
    * True if the replica may start a write of this size. A write may exceed the budget by its own size, so that no write
    * is permanently too large.
    */
-  hasRoom(replica: HostedReplica, bytes: number): boolean {
+  hasRoom(replica: CapacityReplica, bytes: number): boolean {
     const { writeBytesMax, isSpokenFor } = this.#source;
     // Also consider the unapplied entries in memory: a request that has timed out is no longer counted in `#own`, but
     // its entry may still be applied.
@@ -63,7 +63,7 @@ export class WriteBudget {
   }
 
   /** Counts the bytes against the budget until the request ends. */
-  take(replica: HostedReplica, request: RequestState, bytes: number): void {
+  take(replica: CapacityReplica, request: RequestState, bytes: number): void {
     this.requeue(replica);
     if (bytes < COUNTED_BYTES_MIN) return;
     this.#add(replica, bytes);
@@ -75,12 +75,12 @@ export class WriteBudget {
   }
 
   /** Calls `resume` whenever there may be free capacity, in this budget or in the log, until `resume` returns false. */
-  wait(replica: HostedReplica, resume: () => boolean): void {
+  wait(replica: CapacityReplica, resume: () => boolean): void {
     this.#waiting.set(replica, resume);
   }
 
   /** Moves a replica that has just written to the end of the waiting replicas, so that they are served round-robin. */
-  requeue(replica: HostedReplica): void {
+  requeue(replica: CapacityReplica): void {
     const resume = this.#waiting.size > 1 ? this.#waiting.get(replica) : undefined;
     if (resume === undefined) return;
     this.#waiting.delete(replica);
@@ -91,11 +91,11 @@ export class WriteBudget {
     if (this.#waiting.size > 0) for (const replica of [...this.#waiting.keys()]) this.wakeOne(replica);
   }
 
-  wakeOne(replica: HostedReplica): void {
+  wakeOne(replica: CapacityReplica): void {
     if (this.#waiting.get(replica)?.() === false) this.#waiting.delete(replica);
   }
 
-  #add(replica: HostedReplica, bytes: number): void {
+  #add(replica: CapacityReplica, bytes: number): void {
     const own = (this.#own.get(replica) ?? 0) + bytes;
     this.#bytes += bytes;
     if (own === 0) this.#own.delete(replica);

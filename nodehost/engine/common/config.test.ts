@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import type { ReplicaConfig } from "../../../shared/types/replica-config.js";
-import { completeConfig } from "./config.js";
+import { completeReplicaConfig } from "./config.js";
 
 const IDS = { shardId: 1, replicaId: 2 };
 
 test("missing settings get their defaults, given ones stay", () => {
-  assert.deepEqual(completeConfig(IDS), {
+  assert.deepEqual(completeReplicaConfig(IDS), {
     ...IDS,
     electionTicks: 10,
     heartbeatTicks: 1,
@@ -34,7 +34,7 @@ test("missing settings get their defaults, given ones stay", () => {
     assumeNew: false,
   });
   const given = { ...IDS, electionTicks: 5, heartbeatTicks: 2, preVote: false, snapshotEntries: 0 };
-  assert.deepEqual({ ...completeConfig(given), ...given }, completeConfig(given));
+  assert.deepEqual({ ...completeReplicaConfig(given), ...given }, completeReplicaConfig(given));
 });
 
 const BAD: readonly (Partial<ReplicaConfig> & { readonly field: string })[] = [
@@ -65,7 +65,7 @@ const BAD: readonly (Partial<ReplicaConfig> & { readonly field: string })[] = [
 test("an invalid value is refused with its field and the value (P59)", () => {
   for (const { field, ...rest } of BAD) {
     assert.throws(
-      () => completeConfig({ ...IDS, ...rest }),
+      () => completeReplicaConfig({ ...IDS, ...rest }),
       (error) => {
         assert.ok(error instanceof OpError && error.code === "DL_ERR_INVALID_CONFIG");
         assert.ok(error.message.includes(field), error.message);
@@ -76,9 +76,9 @@ test("an invalid value is refused with its field and the value (P59)", () => {
 });
 
 test("a promotion policy has defaults, and is refused where a master manages the shard", () => {
-  const full = completeConfig({ ...IDS, autoPromote: { rounds: 5 } });
+  const full = completeReplicaConfig({ ...IDS, autoPromote: { rounds: 5 } });
   assert.deepEqual(full.autoPromote, { maxLagEntries: 100, rounds: 5, timeoutMs: 600_000 });
-  assert.throws(() => completeConfig({ ...IDS, autoPromote: {}, managed: true }), {
+  assert.throws(() => completeReplicaConfig({ ...IDS, autoPromote: {}, managed: true }), {
     code: "DL_ERR_INVALID_OPERATION",
     message: /managed by a master/,
   });

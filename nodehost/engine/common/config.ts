@@ -7,7 +7,7 @@ import type { PromotionPolicy } from "../../raft/types.js";
 import { isCompression } from "../../rsm/index.js";
 
 /** The default of `electionTicks`. */
-export const ELECTION_TICKS = 10;
+export const DEFAULT_ELECTION_TICKS = 10;
 
 /** The highest allowed `clockDriftRatio`. With less accurate clocks a read lease would be too short to be useful. */
 const CLOCK_DRIFT_RATIO_MAX = 0.3;
@@ -55,8 +55,8 @@ export function isUserSpecified(
 }
 
 /**
- * Turns a completed configuration back into input for `completeConfig`, by removing the snapshot settings that the user
- * did not specify.
+ * Turns a completed configuration back into input for `completeReplicaConfig`, by removing the snapshot settings that
+ * the user did not specify.
  */
 export function toUserConfig(full: MaybeFull): ReplicaConfig {
   const { givenDefaults: _, ...config } = full;
@@ -68,14 +68,14 @@ export function toUserConfig(full: MaybeFull): ReplicaConfig {
  * Fills in defaults and checks every field. An invalid field throws DL_ERR_INVALID_CONFIG, which names the field, its
  * value and the valid values.
  */
-export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
+export function completeReplicaConfig(config: ReplicaConfig): FullReplicaConfig {
   // Masters always send both snapshot settings, so for a managed replica a default value does not show that an operator
   // specified it.
   const givenDefaults = SNAPSHOT_SETTINGS.filter((name) => !config.managed && config[name] === SNAPSHOT_DEFAULTS[name]);
   const full: FullReplicaConfig = {
     shardId: config.shardId,
     replicaId: config.replicaId,
-    electionTicks: config.electionTicks ?? ELECTION_TICKS,
+    electionTicks: config.electionTicks ?? DEFAULT_ELECTION_TICKS,
     heartbeatTicks: config.heartbeatTicks ?? 1,
     preVote: config.preVote ?? true,
     checkQuorum: config.checkQuorum ?? true,
@@ -94,7 +94,8 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
     maxInMemLogBytes: config.maxInMemLogBytes ?? 0,
     promotionMaxLagEntries: config.promotionMaxLagEntries ?? 1_000,
     strictReconfig: config.strictReconfig ?? true,
-    autoPromote: config.autoPromote === undefined ? undefined : completePolicy("autoPromote", config.autoPromote),
+    autoPromote:
+      config.autoPromote === undefined ? undefined : completePromotionPolicy("autoPromote", config.autoPromote),
     managed: config.managed ?? false,
     assumeNew: config.assumeNew ?? false,
     ...(givenDefaults.length > 0 && { givenDefaults }),
@@ -117,7 +118,7 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
   }
   checkLease(full);
   if (full.autoPromote !== undefined) {
-    const refusal = full.managed ? managedError(full.shardId) : checkPromotionLag(full.autoPromote, full);
+    const refusal = full.managed ? managedShardPromotionError(full.shardId) : checkPromotionLag(full.autoPromote, full);
     if (refusal !== undefined) throw refusal;
   }
   if (full.isWitness && full.isNonVoting) {
@@ -140,7 +141,7 @@ function checkLease({ leaseRead, clockDriftRatio, checkQuorum }: FullReplicaConf
 }
 
 /** Fills in defaults and checks every field. An invalid field throws DL_ERR_INVALID_CONFIG, which names the field. */
-export function completePolicy(name: string, policy: AutoPromote): PromotionPolicy {
+export function completePromotionPolicy(name: string, policy: AutoPromote): PromotionPolicy {
   if (typeof policy !== "object" || policy === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${String(policy)}, expected an object`);
   }
@@ -160,7 +161,7 @@ export function checkPromotionLag(policy: PromotionPolicy, config: FullReplicaCo
 }
 
 /** Returns the error for an attempt to promote a member of a shard that the masters manage. */
-export function managedError(shardId: number): OpError {
+export function managedShardPromotionError(shardId: number): OpError {
   return new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} is managed by a master, which promotes its members`);
 }
 

@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { DeadlineWheel, type ItemWithDeadline, UNARMED } from "./deadlines.js";
+import { DeadlineWheel, type ItemWithDeadline, NO_DEADLINE_SLOT } from "./deadlines.js";
 
 class Item implements ItemWithDeadline {
   readonly name: number;
-  armedSlot = UNARMED;
+  armedSlot = NO_DEADLINE_SLOT;
   /** Number of reads of the deadline. */
   checks = 0;
   #deadlineMs = Number.POSITIVE_INFINITY;

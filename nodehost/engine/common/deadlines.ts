@@ -11,7 +11,7 @@ import type { TimeMs } from "../../../shared/types/ids.js";
  */
 const SLOTS = 256;
 /** Value of `armedSlot` for an item that is in no slot. */
-export const UNARMED = -1;
+export const NO_DEADLINE_SLOT = -1;
 
 /** An item with a deadline, which a `DeadlineWheel` can schedule. */
 export interface ItemWithDeadline {
@@ -45,7 +45,7 @@ export class DeadlineWheel<T extends ItemWithDeadline> {
     if (deadlineMs === Number.POSITIVE_INFINITY) return;
     const wanted = Math.max(this.#cursor, Math.floor(deadlineMs / this.#tickMs));
     const slot = Math.min(wanted, this.#cursor + SLOTS - 1);
-    if (item.armedSlot !== UNARMED && item.armedSlot <= slot) return;
+    if (item.armedSlot !== NO_DEADLINE_SLOT && item.armedSlot <= slot) return;
     item.armedSlot = slot;
     this.#slots[slot % SLOTS]?.push(item);
   }
@@ -65,7 +65,7 @@ export class DeadlineWheel<T extends ItemWithDeadline> {
       this.#slots[slot % SLOTS] = [];
       for (const item of items) {
         if (item.armedSlot !== slot) continue;
-        item.armedSlot = UNARMED;
+        item.armedSlot = NO_DEADLINE_SLOT;
         if (item.deadlineMs <= nowMs) due.push(item);
         else later.push(item);
       }

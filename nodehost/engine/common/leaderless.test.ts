@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
-import { TextMetrics } from "../../../shared/env/text-metrics.js";
+import { PrometheusTextMetrics } from "../../../shared/env/text-metrics.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { RaftStatus } from "../../raft/types.js";
 import { type ElectionStatus, LeaderlessShards } from "./leaderless.js";
@@ -10,7 +10,7 @@ import { type ElectionStatus, LeaderlessShards } from "./leaderless.js";
 class Shards {
   nowMs = 0;
   readonly lines: string[] = [];
-  readonly metrics = new TextMetrics();
+  readonly metrics = new PrometheusTextMetrics();
   readonly #replicas: { readonly replica: ElectionStatus; leaderId: number }[] = [];
   readonly #leaderless: LeaderlessShards;
 

@@ -13,9 +13,9 @@ import {
   type Target,
   type TimeMs,
 } from "../../../shared/types/ids.js";
-import { quorumSize, targetOf } from "../../../shared/types/membership.js";
+import { memberAddressOf, quorumSize } from "../../../shared/types/membership.js";
 import { blockedReasonText } from "../../raft/index.js";
-import type { Leaderless, RaftStatus } from "../../raft/types.js";
+import type { LeaderlessStatus, RaftStatus } from "../../raft/types.js";
 
 /** A missing leader or a silent member is reported only after this many election timeouts. */
 const GRACE_TIMEOUTS = 3;
@@ -129,9 +129,9 @@ export class LeaderlessShards {
     if (more > 0) this.#ports.env.logger.warn({ shards: more }, "more shards have no leader");
   }
 
-  #text(status: RaftStatus, { sinceMs, answeredMs }: Leaderless, { nowMs, graceMs }: Moment): string {
+  #text(status: RaftStatus, { sinceMs, answeredMs }: LeaderlessStatus, { nowMs, graceMs }: Moment): string {
     const { membership, replicaId } = status;
-    const own = targetOf(membership, replicaId);
+    const own = memberAddressOf(membership, replicaId);
     if (own === undefined) return "waits for the shard's leader: this replica is not yet in the membership it knows";
     const { voters, witnesses } = membership;
     const moved = answeredMs.size === 0 ? this.#movedText(own) : "";

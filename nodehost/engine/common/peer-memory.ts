@@ -40,7 +40,7 @@ export interface PeerRecordStore {
  * Formats the fault that is reported for a replica that must not take part, because its data directory was refused or
  * its data is lost.
  */
-export function refusedFault(refusal: DirectoryRefusal): string {
+export function formatDirectoryRefusal(refusal: DirectoryRefusal): string {
   return `refused: ${refusal.code}: ${refusal.detail}`;
 }
 

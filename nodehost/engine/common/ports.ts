@@ -15,10 +15,10 @@ import type { HostWatch } from "../quiesce/host-watch.js";
 import type { EventSink } from "./events.js";
 import type { LeaderlessShards } from "./leaderless.js";
 import type { DirectoryRefusal, PeerRecordStore } from "./peer-memory.js";
-import type { RateLimit } from "./rate-limit.js";
+import type { SnapshotRateLimiter } from "./rate-limit.js";
 import type { LatencyMeters } from "./request-latency.js";
 import type { RequestSequenceStore } from "./request-sequences.js";
-import type { SendSlots } from "./send-slots.js";
+import type { SnapshotSendSemaphore } from "./send-slots.js";
 import type { WalQueue } from "./wal-queue.js";
 
 /** The dependencies and settings of an `Engine`. */
@@ -61,7 +61,7 @@ export interface BrokenReplica extends ReplicaKey {
 }
 
 /** Access to a shard's data on this host while none of its replicas run here. */
-export interface StoppedShard {
+export interface StoppedShardStorage {
   readonly logDb: Pick<LogDb, "list" | "state">;
   readonly snapshots: SnapshotStore;
   /** Resolves when the update is durable. */
@@ -103,9 +103,9 @@ export interface ReplicaPorts {
   readonly slicer: TimeSlicer;
   readonly diskChanges: UncommittedChangeBudget;
   readonly diskShared: SharedStoreResources;
-  readonly sendSlots: SendSlots;
-  readonly sendRate: RateLimit;
-  readonly restoreRate: RateLimit;
+  readonly sendSlots: SnapshotSendSemaphore;
+  readonly sendRate: SnapshotRateLimiter;
+  readonly restoreRate: SnapshotRateLimiter;
   readonly peers: PeerRecordStore;
   /** One block builder shared by all replicas. Every use is synchronous and leaves it empty. */
   readonly builder: BlockBuilder;

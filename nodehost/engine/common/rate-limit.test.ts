@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { RateLimit } from "./rate-limit.js";
+import { SnapshotRateLimiter } from "./rate-limit.js";
 
 const CHUNK = new Uint8Array(1_000);
 
@@ -18,7 +18,7 @@ async function passed(bytesPerSecond: number, delayMs = 0): Promise<number[]> {
     return { cancel: () => {} };
   };
   const timers = { after, soon: (call: () => void) => after(0, call), every: after };
-  const limit = new RateLimit({ now: () => nowMs, timers }, bytesPerSecond, { copied: () => delayMs });
+  const limit = new SnapshotRateLimiter({ now: () => nowMs, timers }, bytesPerSecond, { copied: () => delayMs });
   async function* chunks() {
     for (let i = 0; i < 4; i++) yield CHUNK;
   }

@@ -5,7 +5,7 @@
  */
 import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { ClientDelay } from "./client-delay.js";
+import type { SnapshotLatencyMonitor } from "./client-delay.js";
 
 /**
  * When a snapshot transfer delays clients, it pauses after each chunk. The pause is this many times the amount by which
@@ -24,16 +24,20 @@ const SLOWDOWN_MAX = 8;
  * chunks while the host's clients are delayed: the greater their delay, the longer the pause. This throttling protects
  * disk and network; the `TimeSlicer` protects the event loop.
  */
-export class RateLimit {
+export class SnapshotRateLimiter {
   readonly #env: Pick<Env, "now" | "timers">;
-  readonly #clients: Pick<ClientDelay, "copied">;
+  readonly #clients: Pick<SnapshotLatencyMonitor, "copied">;
   readonly #configured: number;
   #bytesPerSecond: number;
   /** The earliest time at which the next chunk may pass without exceeding the rate. */
   #freeAtMs = 0;
 
   /** If `bytesPerSecond` is 0 there is no fixed rate, and transfers slow down only when they delay clients. */
-  constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number, clients: Pick<ClientDelay, "copied">) {
+  constructor(
+    env: Pick<Env, "now" | "timers">,
+    bytesPerSecond: number,
+    clients: Pick<SnapshotLatencyMonitor, "copied">,
+  ) {
     this.#env = env;
     this.#clients = clients;
     this.#configured = bytesPerSecond;

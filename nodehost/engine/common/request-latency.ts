@@ -7,7 +7,7 @@
  */
 
 import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
-import { type EntryBlock, originSequence } from "../../../shared/raft/block.js";
+import { type EntryBlock, firstRequestSequence } from "../../../shared/raft/block.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 /** The latency histograms of a host. */
@@ -70,7 +70,7 @@ export class LatencyProbe {
 
   committed(blocks: readonly EntryBlock[]): void {
     if (this.#proposal === 0 || this.#committedMs !== 0) return;
-    if (!blocks.some((block) => originSequence(block) === this.#proposal)) return;
+    if (!blocks.some((block) => firstRequestSequence(block) === this.#proposal)) return;
     this.#committedMs = this.#now();
     this.#meters.commit.observe(this.#committedMs - this.#proposedMs);
   }

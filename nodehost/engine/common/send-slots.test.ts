@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { pause, silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { VirtualWorld } from "../../../test/kit/virtual-world.js";
-import { SendSlots } from "./send-slots.js";
+import { SnapshotSendSemaphore } from "./send-slots.js";
 
 function rig() {
   const world = new VirtualWorld(1);
   const { timers } = world.hostEnv(silentLogger).env;
-  const slots = new SendSlots(timers);
+  const slots = new SnapshotSendSemaphore(timers);
   const zeroMs = world.nowMs;
   /** In tenths of a second. */
   const starts: number[] = [];

@@ -19,7 +19,7 @@ const WAIT_MS_MAX = 10_000;
 const BUSY_PAUSE_MS = 100;
 
 /** A semaphore that limits how many snapshots a host sends at a time. */
-export class SendSlots {
+export class SnapshotSendSemaphore {
   readonly #timers: Pick<Timers, "after">;
   /** The transfers that wait for a slot, in order of arrival. Aborting a transfer's controller ends its wait. */
   readonly #waiting = new Set<AbortController>();
@@ -38,7 +38,7 @@ export class SendSlots {
       if (!isFree) signal.throwIfAborted();
       await send();
     } catch (error) {
-      if (isBusy(error) && this.#waiting.size > 0) await pause(this.#timers, BUSY_PAUSE_MS, signal);
+      if (isSystemBusyError(error) && this.#waiting.size > 0) await pause(this.#timers, BUSY_PAUSE_MS, signal);
       throw error;
     } finally {
       if (hasSlot) this.#release();
@@ -69,6 +69,6 @@ export class SendSlots {
 }
 
 /** True if the sender or the receiver is at its limit of concurrent snapshot transfers. */
-export function isBusy(error: unknown): boolean {
+export function isSystemBusyError(error: unknown): boolean {
   return isOpError(error) && error.code === "DL_ERR_SYSTEM_BUSY";
 }

@@ -7,13 +7,20 @@ import { test } from "node:test";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
-import { BOOTSTRAP, hardStateOf, logText, makeBlock, makeSnapshot, settle } from "../../testkit/logdb/support.js";
-import { APPEND_BYTES, mergeUpdates, WalQueue } from "./wal-queue.js";
+import {
+  dumpLogDb,
+  hardStateOf,
+  makeBlock,
+  makeSnapshotMeta,
+  runPendingCallbacks,
+  SAMPLE_BOOTSTRAP_RECORD,
+} from "../../testkit/logdb/support.js";
+import { mergeLogUpdates, WAL_APPEND_SOFT_LIMIT_BYTES, WalQueue } from "./wal-queue.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
 const START: LogUpdate = {
   ...KEY,
-  bootstrap: BOOTSTRAP,
+  bootstrap: SAMPLE_BOOTSTRAP_RECORD,
   blocks: [makeBlock(7, 1, 1, { count: 4 })],
   hardState: hardStateOf(1, 2),
 };
@@ -22,7 +29,7 @@ const START: LogUpdate = {
 function changes(): LogUpdate[] {
   const list: LogUpdate[] = [
     { ...KEY, hardState: hardStateOf(2, 2, 1) },
-    { ...KEY, bootstrap: { ...BOOTSTRAP, app: "other" } },
+    { ...KEY, bootstrap: { ...SAMPLE_BOOTSTRAP_RECORD, app: "other" } },
     { ...KEY, remove: true },
   ];
   for (const first of [3, 4, 5, 6, 9]) {
@@ -32,14 +39,14 @@ function changes(): LogUpdate[] {
   }
   const two = [makeBlock(7, 5, 2), makeBlock(7, 6, 3, { count: 2 })];
   list.push({ ...KEY, blocks: two, hardState: hardStateOf(3, 4) });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 2, 1), reset: false }, compactTo: 2 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 4, 1), reset: false }, compactTo: 1 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 5, 2), reset: false }, compactTo: 5 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 8, 3), reset: true }, hardState: hardStateOf(3, 8) });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 8, 3), reset: false }, compactTo: 8 });
-  list.push({ ...KEY, snapshot: { meta: makeSnapshot(7, 20, 4), reset: true }, hardState: hardStateOf(4, 20) });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 2, 1), reset: false }, compactTo: 2 });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 4, 1), reset: false }, compactTo: 1 });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 5, 2), reset: false }, compactTo: 5 });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 8, 3), reset: true }, hardState: hardStateOf(3, 8) });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 8, 3), reset: false }, compactTo: 8 });
+  list.push({ ...KEY, snapshot: { meta: makeSnapshotMeta(7, 20, 4), reset: true }, hardState: hardStateOf(4, 20) });
   const after = [makeBlock(7, 9, 4, { count: 2 })];
-  const meta = makeSnapshot(7, 8, 3);
+  const meta = makeSnapshotMeta(7, 8, 3);
   list.push({ ...KEY, snapshot: { meta, reset: true }, blocks: after, hardState: hardStateOf(4, 8) });
   return list;
 }
@@ -48,7 +55,7 @@ function changes(): LogUpdate[] {
 async function view(db: LogDb): Promise<string> {
   const state = db.state(KEY);
   const terms = Array.from({ length: 24 }, (_, index) => db.term(KEY, index) ?? "-").join(",");
-  const text = state === undefined || state.last < state.first ? "" : await logText(db);
+  const text = state === undefined || state.last < state.first ? "" : await dumpLogDb(db);
   return JSON.stringify([
     state?.hardState,
     state?.snapshot,
@@ -83,7 +90,7 @@ test("merged updates have the same effect as separate ones, in all small cases",
         const merged: LogUpdate[] = [];
         for (const update of updates) {
           const last = merged.pop();
-          const one = last === undefined ? update : mergeUpdates(last, update);
+          const one = last === undefined ? update : mergeLogUpdates(last, update);
           if (one !== undefined) merged.push(one);
           else if (last !== undefined) merged.push(last, update);
         }
@@ -113,12 +120,12 @@ class HandLog {
 
   async succeed(): Promise<void> {
     this.#settle.shift()?.resolve(1);
-    await settle();
+    await runPendingCallbacks();
   }
 
   async fail(error: unknown): Promise<void> {
     this.#settle.shift()?.reject(error);
-    await settle();
+    await runPendingCallbacks();
   }
 }
 
@@ -160,7 +167,7 @@ test("one append is in progress; later updates form the next one, reported in or
 
 test("many large updates go into several appends, in order, also when the disk fills up in between", async () => {
   const { log, errors, done, queue, add } = setup();
-  const blocks = [makeBlock(1, 1, 1, { bytes: APPEND_BYTES / 16 })];
+  const blocks = [makeBlock(1, 1, 1, { bytes: WAL_APPEND_SOFT_LIMIT_BYTES / 16 })];
   const shardIds = Array.from({ length: 40 }, (_, i) => i + 1);
   for (const shardId of shardIds) queue.add({ shardId, replicaId: 1, blocks }, () => done.push(`${shardId}`));
   let isIdle = false;
@@ -244,7 +251,7 @@ test("a full disk: updates without entries are written immediately, the others w
 
 test("an update that must not wait for space is refused when the disk is full, and reported", async () => {
   const { log, done, queue, add } = setup();
-  const update = { shardId: 9, replicaId: 1, bootstrap: BOOTSTRAP, hardState: hardStateOf(0, 0) };
+  const update = { shardId: 9, replicaId: 1, bootstrap: SAMPLE_BOOTSTRAP_RECORD, hardState: hardStateOf(0, 0) };
   const failed = (error: unknown): void => {
     done.push(error instanceof OpError ? error.code : "?");
   };

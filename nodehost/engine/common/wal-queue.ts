@@ -1,6 +1,6 @@
 /**
  * Group commit: one append to the log at a time, and all updates that arrive in the meantime are merged into the next
- * one, up to `APPEND_BYTES`.
+ * one, up to `WAL_APPEND_SOFT_LIMIT_BYTES`.
  *
  * Invariants:
  * - The updates of a replica reach the log, and are reported as durable, in the order of `add`.
@@ -27,7 +27,7 @@ export interface AppendOptions {
  * limits the size of its own entries, but the entries of all replicas together could exceed the log's maximum frame
  * size.
  */
-export const APPEND_BYTES = 32 * 1024 * 1024;
+export const WAL_APPEND_SOFT_LIMIT_BYTES = 32 * 1024 * 1024;
 
 const NO_OPTIONS: AppendOptions = {};
 
@@ -59,7 +59,7 @@ class Waiting implements ReplicaKey {
   }
 
   join(update: LogUpdate): void {
-    const merged = mergeUpdates(this.newest, update);
+    const merged = mergeLogUpdates(this.newest, update);
     if (merged === undefined) {
       this.earlier ??= [];
       this.earlier.push(this.newest);
@@ -135,7 +135,7 @@ class Batch {
     let bytes = 0;
     let count = 0;
     for (const waiting of this.list) {
-      if (bytes >= APPEND_BYTES) rest.addAll(waiting);
+      if (bytes >= WAL_APPEND_SOFT_LIMIT_BYTES) rest.addAll(waiting);
       else {
         bytes += waiting.entryBytes;
         count += 1;
@@ -172,7 +172,7 @@ class Batch {
  * Merges two updates of one replica into a single record with the same effect. Returns undefined if there is no such
  * record; both updates are then written, one after the other.
  */
-export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | undefined {
+export function mergeLogUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | undefined {
   if (next.remove === true) return next;
   if (earlier.remove === true) return undefined;
   const { snapshot } = next;

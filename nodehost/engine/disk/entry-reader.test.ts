@@ -5,14 +5,14 @@ import { OpError } from "../../../shared/errors.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
-import { BOOTSTRAP, hardStateOf, makeBlock, settle } from "../../testkit/logdb/support.js";
+import { hardStateOf, makeBlock, runPendingCallbacks, SAMPLE_BOOTSTRAP_RECORD } from "../../testkit/logdb/support.js";
 import { AsyncLogReader } from "./entry-reader.js";
 
 const KEY = { shardId: 7, replicaId: 3 };
 
 async function setup(blocks: readonly EntryBlock[]) {
   const db = createMemoryLogDb();
-  await db.append([{ ...KEY, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 0) }]);
+  await db.append([{ ...KEY, bootstrap: SAMPLE_BOOTSTRAP_RECORD, blocks, hardState: hardStateOf(1, 0) }]);
   const reported = { fetched: 0, errors: [] as unknown[], reads: 0 };
   const counting: LogDb = Object.create(db, {
     read: {
@@ -41,7 +41,7 @@ test("the first request starts one read, the next one after it gets the entries"
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
   assert.equal(reported.reads, 1);
-  await settle();
+  await runPendingCallbacks();
   assert.equal(reported.fetched, 1);
   assert.deepEqual(ranges(reader.slice(2, 5, 1_000_000)), [
     [2, 3, 1],
@@ -53,17 +53,17 @@ test("the first request starts one read, the next one after it gets the entries"
 test("fetched entries are limited to the requested range", async () => {
   const { reader } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
-  await settle();
+  await runPendingCallbacks();
   assert.deepEqual(ranges(reader.slice(2, 3, 1_000_000)), [[2, 3, 1]]);
 });
 
 test("entries that were rewritten after the read are not returned (P27)", async () => {
   const { db, reader, reported } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
-  await settle();
+  await runPendingCallbacks();
   await db.append([{ ...KEY, blocks: [makeBlock(7, 4, 3, { count: 1 })], hardState: hardStateOf(3, 3) }]);
   assert.equal(reader.slice(2, 4, 1_000_000), "pending");
-  await settle();
+  await runPendingCallbacks();
   assert.equal(reported.fetched, 2);
   assert.deepEqual(ranges(reader.slice(2, 4, 1_000_000)), [
     [2, 3, 1],
@@ -74,7 +74,7 @@ test("entries that were rewritten after the read are not returned (P27)", async 
 test("compacted entries are reported as such, before and after a read (P29)", async () => {
   const { db, reader } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
-  await settle();
+  await runPendingCallbacks();
   await db.append([{ ...KEY, compactTo: 3 }]);
   assert.equal(reader.slice(2, 5, 1_000_000), "compacted");
   assert.equal(reader.slice(4, 5, 1_000_000), "pending", "the term before index 4 is still known");
@@ -85,10 +85,10 @@ test("compacted entries are reported as such, before and after a read (P29)", as
 test("a range that disappears before it is read is requested again, without an error", async () => {
   const { reader, reported } = await setup([makeBlock(7, 1, 1, { count: 3 })]);
   assert.equal(reader.slice(2, 9, 1_000_000), "pending");
-  await settle();
+  await runPendingCallbacks();
   assert.deepEqual([reported.fetched, reported.errors.length], [1, 0]);
   assert.equal(reader.slice(2, 3, 1_000_000), "pending");
-  await settle();
+  await runPendingCallbacks();
   assert.deepEqual(ranges(reader.slice(2, 3, 1_000_000)), [[2, 3, 1]]);
 });
 
@@ -105,6 +105,6 @@ test("a failed read is reported (P48)", async () => {
     readFailed: (error) => errors.push(error),
   });
   assert.equal(reader.slice(2, 3, 1_000_000), "pending");
-  await settle();
+  await runPendingCallbacks();
   assert.deepEqual(errors, [damaged]);
 });

@@ -22,13 +22,13 @@ import type { ReplicaPorts } from "../common/ports.js";
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
-/** The part of a replica on this host that `PeerDataDirs` needs. */
+/** The part of a replica on this host that `PeerDataDirGuard` needs. */
 export interface LocalReplicaView {
   readonly replicaId: ReplicaId;
   readonly raft: { readonly membership: Pick<Membership, "lineage" | "removed"> };
 }
 
-export interface PeerDataDirsOptions {
+export interface PeerDataDirGuardOptions {
   readonly ports: Pick<ReplicaPorts, "env" | "logger" | "logDb" | "peers" | "send">;
   readonly replica: (shardId: ShardId) => LocalReplicaView | undefined;
   /** Delivers a message that was buffered until its sender's data directory was recorded. */
@@ -45,8 +45,8 @@ export interface PeerDataDirsOptions {
  * - A replica that has only sent an IdentityQuery is recorded, too, so that every member knows its directory, not only
  *   the leader.
  */
-export class PeerDataDirs {
-  readonly #options: PeerDataDirsOptions;
+export class PeerDataDirGuard {
+  readonly #options: PeerDataDirGuardOptions;
   /** Messages of replicas whose directory is being recorded. */
   readonly #held = new Map<string, Message[]>();
   readonly #noticedAtMs = new Map<string, TimeMs>();
@@ -54,7 +54,7 @@ export class PeerDataDirs {
   readonly #shardsSeen: Set<ShardId>;
   readonly #refused: { add(value?: number): void };
 
-  constructor(options: PeerDataDirsOptions) {
+  constructor(options: PeerDataDirGuardOptions) {
     this.#options = options;
     const { logDb, env } = options.ports;
     this.#shardsSeen = shardsOf(logDb);

@@ -1,8 +1,10 @@
-/** HostTable: targets by id, address and alias, and hosts that restart, move, or take the place of another one. */
+/**
+ * WatchedHostTable: targets by id, address and alias, and hosts that restart, move, or take the place of another one.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Hello } from "../../transport/port.js";
-import { HostTable } from "./host-table.js";
+import { WatchedHostTable } from "./host-table.js";
 
 function hello(hostId: string, raftAddress: string, counter = 1): Hello {
   return {
@@ -21,7 +23,7 @@ class Fixture {
   readonly answering = new Map<string, string>();
   readonly lost: string[] = [];
   readonly returned: string[] = [];
-  readonly table = new HostTable(
+  readonly table = new WatchedHostTable(
     (target) => this.answering.get(target),
     (host) => this.lost.push(`${host.hostId}#${host.incarnation}`),
     (host) => this.returned.push(`${host.hostId}#${host.incarnation}`),

@@ -4,7 +4,7 @@
  * fill the memory.
  */
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
-import { PULSE_GROUPS } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUPS } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
@@ -31,7 +31,7 @@ export interface WatchedReplica extends ReplicaKey {
 /** One period in which a replica is quiesced. */
 export interface QuiescedPeriod {
   /** The hosts that list the replica in their `led` or `followed` set. It is removed from these sets when it wakes. */
-  hosts: readonly KnownHost[];
+  hosts: readonly WatchedHost[];
   /**
    * The targets of the members that were silent when the shard quiesced. The replica is registered with these targets,
    * and is removed from them when it wakes.
@@ -61,7 +61,7 @@ export interface MemberTarget {
   members: number;
   /** How many of the replicas counted in `members` may quiesce. */
   wanting: number;
-  host: KnownHost | undefined;
+  host: WatchedHost | undefined;
   /** The leaders on this host that quiesced while their member at the target was silent. */
   readonly left: Set<WatchedReplica>;
 }
@@ -70,7 +70,7 @@ export interface MemberTarget {
  * The record of another host that has members of this host's shards. It holds the time at which that host was last
  * heard, and the quiesced shards that the two hosts share.
  */
-export class KnownHost {
+export class WatchedHost {
   readonly hostId: HostId;
   readonly address: string;
   readonly links = new Set<MemberTarget>();
@@ -94,7 +94,7 @@ export class KnownHost {
    * For each group of shards, the last time at which the other host's hashes matched this host's own list, `followed`.
    * The other host periodically sends these hashes, in a digest of the quiesced shards that it leads.
    */
-  readonly rightMs = new Float64Array(PULSE_GROUPS).fill(Number.NEGATIVE_INFINITY);
+  readonly rightMs = new Float64Array(QUIESCENT_DIGEST_GROUPS).fill(Number.NEGATIVE_INFINITY);
 
   /**
    * True if some replica on this host may quiesce and has a member on the other host. The other host then gets periodic
@@ -116,19 +116,19 @@ export class KnownHost {
 /**
  * Maps the targets of members to hosts. A target is a host id or an address, so several targets can be the same host.
  */
-export class HostTable {
+export class WatchedHostTable {
   readonly #links = new Map<Target, MemberTarget>();
-  readonly #hosts = new Map<HostId, KnownHost>();
+  readonly #hosts = new Map<HostId, WatchedHost>();
   readonly #hostAt: (target: Target) => HostId | undefined;
   /** Called when a host was restarted or replaced, or shares no shard any more. */
-  readonly #onLost: (host: KnownHost) => void;
+  readonly #onLost: (host: WatchedHost) => void;
   /** Called when a host sends its first message, or the first one after a silence or a restart. */
-  readonly #onReturned: (host: KnownHost) => void;
+  readonly #onReturned: (host: WatchedHost) => void;
 
   constructor(
     hostAt: (target: Target) => HostId | undefined,
-    onLost: (host: KnownHost) => void,
-    onReturned: (host: KnownHost) => void,
+    onLost: (host: WatchedHost) => void,
+    onReturned: (host: WatchedHost) => void,
   ) {
     this.#hostAt = hostAt;
     this.#onLost = onLost;
@@ -139,7 +139,7 @@ export class HostTable {
     return this.#links.values();
   }
 
-  hosts(): IterableIterator<KnownHost> {
+  hosts(): IterableIterator<WatchedHost> {
     return this.#hosts.values();
   }
 
@@ -171,7 +171,7 @@ export class HostTable {
   }
 
   /** Returns the host at the link's target, if it is known, and stores it in the link. */
-  bind(link: MemberTarget): KnownHost | undefined {
+  bind(link: MemberTarget): WatchedHost | undefined {
     if (link.host !== undefined) return link.host;
     const id = this.#hostAt(link.target);
     for (const host of this.#hosts.values()) {
@@ -187,7 +187,7 @@ export class HostTable {
    * Records a sign of life of a host. Returns undefined for a host that shares no shard, and for a message of an
    * earlier incarnation.
    */
-  heard(hello: Hello, nowMs: TimeMs): KnownHost | undefined {
+  heard(hello: Hello, nowMs: TimeMs): WatchedHost | undefined {
     let host = this.#hosts.get(hello.hostId);
     const restarted = host !== undefined && hello.incarnation.counter > host.incarnation;
     if (host !== undefined && host.address !== hello.raftAddress) {
@@ -210,20 +210,20 @@ export class HostTable {
     return host;
   }
 
-  #meet(hello: Hello, nowMs: TimeMs): KnownHost | undefined {
+  #meet(hello: Hello, nowMs: TimeMs): WatchedHost | undefined {
     const { hostId, raftAddress } = hello;
     const reached = [...this.#links.values()].filter(
       ({ target }) => target === hostId || target === raftAddress || this.#hostAt(target) === hostId,
     );
     if (reached.length === 0) return undefined;
     for (const other of this.#hosts.values()) if (other.address === raftAddress) this.#forget(other);
-    const host = new KnownHost(hello, nowMs);
+    const host = new WatchedHost(hello, nowMs);
     this.#hosts.set(hostId, host);
     for (const link of reached) this.bind(link);
     return host;
   }
 
-  #forget(host: KnownHost): void {
+  #forget(host: WatchedHost): void {
     this.#onLost(host);
     this.#hosts.delete(host.hostId);
     for (const link of host.links) link.host = undefined;

@@ -11,23 +11,23 @@
  */
 import { copyAndAppend, EMPTY_LIST } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type HostPulse, PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { type HostPulse, QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import { type Membership, membersOf, targetOf } from "../../../shared/types/membership.js";
+import { type Membership, memberAddressOf, membersOf } from "../../../shared/types/membership.js";
 import type { MemberHostLiveness, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
 import {
   EMPTY_MEMBERSHIP,
-  HostTable,
-  type KnownHost,
   type MemberTarget,
   type QuiescedPeriod,
+  type WatchedHost,
+  WatchedHostTable,
   type WatchedReplica,
 } from "./host-table.js";
 import { digestGroupOf } from "./quiesced-shards.js";
 
 const PULSES_PER_TIMEOUT = 5;
-const NO_SUMS = new Uint32Array(2 * PULSE_GROUPS);
+const NO_SUMS = new Uint32Array(2 * QUIESCENT_DIGEST_GROUPS);
 /**
  * Hosts monitor each other with pulses, which are periodic liveness messages. This message is the answer to a pulse
  * from a host to which this host sends no pulses. The message says that this host is alive, and knows of no quiesced
@@ -61,8 +61,8 @@ interface Wake {
  */
 export class HostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
-  readonly #table: HostTable;
-  readonly #received: { readonly host: KnownHost; readonly pulse: HostPulse }[] = [];
+  readonly #table: WatchedHostTable;
+  readonly #received: { readonly host: WatchedHost; readonly pulse: HostPulse }[] = [];
   /**
    * Hosts that sent a digest of their quiesced shards, although this host knows of no shard that it shares with them.
    */
@@ -83,7 +83,7 @@ export class HostWatch {
 
   constructor(transport: Pick<Transport, "pulse" | "hostAt">) {
     this.#transport = transport;
-    this.#table = new HostTable(
+    this.#table = new WatchedHostTable(
       (target) => transport.hostAt(target),
       (host) => this.#wakeAll(host),
       (host) => this.#wakeLeft(host),
@@ -229,11 +229,11 @@ export class HostWatch {
   }
 
   #linkOf(replica: WatchedReplica, id: ReplicaId): MemberTarget | undefined {
-    const target = targetOf(replica.raft.membership, id);
+    const target = memberAddressOf(replica.raft.membership, id);
     return target === undefined ? undefined : this.#table.link(target);
   }
 
-  #hostOf(replica: WatchedReplica, id: ReplicaId): KnownHost | undefined {
+  #hostOf(replica: WatchedReplica, id: ReplicaId): WatchedHost | undefined {
     const link = this.#linkOf(replica, id);
     return link === undefined ? undefined : this.#table.bind(link);
   }
@@ -305,7 +305,7 @@ export class HostWatch {
    * Wakes all quiesced shards that this host shares with `host`, for example because `host` is silent, was restarted
    * or was replaced.
    */
-  #wakeAll(host: KnownHost): void {
+  #wakeAll(host: WatchedHost): void {
     for (const replica of host.followed.owners()) this.#wake(replica, true);
     for (const replica of host.led.owners()) this.#wake(replica, false);
   }
@@ -314,7 +314,7 @@ export class HostWatch {
    * Wakes the shards that quiesced while `host` was silent: their member on that host may lack entries, or may have
    * lost its data.
    */
-  #wakeLeft(host: KnownHost): void {
+  #wakeLeft(host: WatchedHost): void {
     for (const link of host.links) for (const replica of link.left) this.#wake(replica, false);
   }
 
@@ -360,21 +360,22 @@ export class HostWatch {
     return this.#answered;
   }
 
-  #onDigest(host: KnownHost, sequence: number, sums: Uint32Array, nowMs: TimeMs): void {
+  #onDigest(host: WatchedHost, sequence: number, sums: Uint32Array, nowMs: TimeMs): void {
     host.pulsing = true;
     if (!host.wanted) this.#answer(host, UNWATCHED);
     const groups = host.followed.differs(sums);
-    for (let group = 0; group < PULSE_GROUPS; group++) if ((groups & (1 << group)) === 0) host.rightMs[group] = nowMs;
+    for (let group = 0; group < QUIESCENT_DIGEST_GROUPS; group++)
+      if ((groups & (1 << group)) === 0) host.rightMs[group] = nowMs;
     if (groups !== 0) this.#answer(host, { kind: "held", sequence, groups, rows: host.followed.rowsIn(groups) });
   }
 
-  #onHeld(host: KnownHost, { rows, groups, sequence }: Extract<HostPulse, { readonly kind: "held" }>): void {
+  #onHeld(host: WatchedHost, { rows, groups, sequence }: Extract<HostPulse, { readonly kind: "held" }>): void {
     for (const replica of host.led.missingFrom(rows, groups, sequence)) this.#wake(replica, false);
     const stale = rows.filter((row) => host.led.ownerOf(row) === undefined);
     if (stale.length > 0) this.#answer(host, { kind: "stale", rows: stale });
   }
 
-  #onStale(host: KnownHost, rows: readonly QuiescentShardRow[]): void {
+  #onStale(host: WatchedHost, rows: readonly QuiescentShardRow[]): void {
     for (const row of rows) {
       const replica = host.followed.ownerOf(row);
       if (replica !== undefined) this.#wake(replica, false);
@@ -384,7 +385,7 @@ export class HostWatch {
     this.#wakeAll(host);
   }
 
-  #answer(host: KnownHost, pulse: HostPulse): void {
+  #answer(host: WatchedHost, pulse: HostPulse): void {
     const [link] = host.links;
     if (link !== undefined) this.#send(link.target, pulse);
   }

@@ -1,11 +1,11 @@
 /** QuiescedShardSet: incremental sums equal recalculated ones, and differences between two hosts are found. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { digestGroupOf, QuiescedShardSet } from "./quiesced-shards.js";
 
-const ALL_GROUPS = (1 << PULSE_GROUPS) - 1;
+const ALL_GROUPS = (1 << QUIESCENT_DIGEST_GROUPS) - 1;
 
 function row(shardId: number, over: Partial<QuiescentShardRow> = {}): QuiescentShardRow {
   return { shardId, term: 3, leaderId: 1, memberId: 2, ...over };
@@ -35,7 +35,7 @@ test("sums depend only on the rows, not on their history", () => {
   }
   assert.equal(set.count, now.size);
   for (const shardId of [...now.keys()]) set.delete(shardId);
-  assert.deepEqual([...set.sums], new Array(2 * PULSE_GROUPS).fill(0));
+  assert.deepEqual([...set.sums], new Array(2 * QUIESCENT_DIGEST_GROUPS).fill(0));
 });
 
 test("every field of a row counts, and a difference changes only the group of its shard", () => {
@@ -61,7 +61,7 @@ test("every field of a row counts, and a difference changes only the group of it
 });
 
 test("shards spread over the groups", () => {
-  const counts = new Array<number>(PULSE_GROUPS).fill(0);
+  const counts = new Array<number>(QUIESCENT_DIGEST_GROUPS).fill(0);
   for (let shardId = 1; shardId <= 1_600; shardId++)
     counts[digestGroupOf(shardId)] = (counts[digestGroupOf(shardId)] ?? 0) + 1;
   for (const count of counts) assert.ok(count > 50 && count < 150, counts.join(" "));

@@ -5,7 +5,7 @@
  * except with a probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
-import { PULSE_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
+import { QUIESCENT_DIGEST_GROUPS, type QuiescentShardRow } from "../../../shared/raft/pulse.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 const FIRST_SEED = 0x9e3779b1;
@@ -16,9 +16,9 @@ function fold(value: number): number {
   return (value ^ (value / 0x100000000)) | 0;
 }
 
-/** Returns the group of a shard in the digest of quiesced shards, from 0 to `PULSE_GROUPS` − 1. */
+/** Returns the group of a shard in the digest of quiesced shards, from 0 to `QUIESCENT_DIGEST_GROUPS` − 1. */
 export function digestGroupOf(shardId: ShardId): number {
-  return mix32(fold(shardId)) & (PULSE_GROUPS - 1);
+  return mix32(fold(shardId)) & (QUIESCENT_DIGEST_GROUPS - 1);
 }
 
 function hashOf(row: QuiescentShardRow, seed: number): number {
@@ -45,7 +45,7 @@ interface Held<T> {
 /** The quiesced (idle) shards that two hosts share, with a digest by which the hosts compare their sets. */
 export class QuiescedShardSet<T> {
   /** The digest of this set: two sums of hashes for each group of shards. */
-  readonly sums = new Uint32Array(2 * PULSE_GROUPS);
+  readonly sums = new Uint32Array(2 * QUIESCENT_DIGEST_GROUPS);
   readonly #held = new Map<ShardId, Held<T>>();
 
   get count(): number {
@@ -73,7 +73,7 @@ export class QuiescedShardSet<T> {
     const { sums } = this;
     const group = digestGroupOf(row.shardId);
     sums[group] = ((sums[group] ?? 0) + sign * hashOf(row, FIRST_SEED)) | 0;
-    const second = group + PULSE_GROUPS;
+    const second = group + QUIESCENT_DIGEST_GROUPS;
     sums[second] = ((sums[second] ?? 0) + sign * hashOf(row, SECOND_SEED)) | 0;
   }
 
@@ -84,8 +84,8 @@ export class QuiescedShardSet<T> {
   /** Compares this set with another host's digest. Bit n of the result is set if the shards of group n differ. */
   differs(sums: Uint32Array): number {
     let groups = 0;
-    for (let group = 0; group < PULSE_GROUPS; group++) {
-      const second = group + PULSE_GROUPS;
+    for (let group = 0; group < QUIESCENT_DIGEST_GROUPS; group++) {
+      const second = group + QUIESCENT_DIGEST_GROUPS;
       if (this.sums[group] !== sums[group] || this.sums[second] !== sums[second]) groups |= 1 << group;
     }
     return groups;

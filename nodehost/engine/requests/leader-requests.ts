@@ -7,8 +7,8 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
-import type { Output, PromotionPolicy, PromotionRefusal, PromotionResult, RaftCore } from "../../raft/types.js";
-import { notLeaderError, PendingTransfers } from "./leader-transfer.js";
+import type { PromotionPolicy, PromotionRefusal, PromotionResult, RaftCore, RaftOutput } from "../../raft/types.js";
+import { notLeaderError, PendingLeadershipTransfer } from "./leader-transfer.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
 interface OpenPromotion {
@@ -18,10 +18,10 @@ interface OpenPromotion {
 }
 
 /** The pending leadership transfer and promotions of one replica. */
-export class LeaderRequests {
+export class PendingTransferAndPromotions {
   readonly #shardId: ShardId;
   readonly #logger: Logger;
-  readonly #transfers = new PendingTransfers();
+  readonly #transfers = new PendingLeadershipTransfer();
   readonly #promotions = new LazyMap<ReplicaId, OpenPromotion>();
 
   constructor(shardId: ShardId, logger: Logger) {
@@ -63,7 +63,7 @@ export class LeaderRequests {
     }
   }
 
-  ended(out: Output): void {
+  ended(out: RaftOutput): void {
     if (out.transfer !== undefined) this.#transfers.ended(out.transfer);
     for (const promotion of out.promotions) this.#promotionEnded(promotion);
   }

@@ -1,12 +1,15 @@
-/** PendingTransfers, the choice of a transfer target, and SlowDiskMonitor, which moves leaderships away from a slow disk. */
+/**
+ * PendingLeadershipTransfer, the choice of a transfer target, and SlowDiskMonitor, which moves leaderships away from a
+ * slow disk.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
-import type { PeerStatus, RaftStatus, TransferRefusal } from "../../raft/types.js";
+import type { LeaderTransferRefusal, PeerStatus, RaftStatus } from "../../raft/types.js";
 import { SlowDiskMonitor, type SlowDiskReplica } from "../slow-disk.js";
-import { bestTransferTarget, PendingTransfers } from "./leader-transfer.js";
+import { bestTransferTarget, PendingLeadershipTransfer } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 
 const T = 100;
@@ -51,12 +54,15 @@ interface FakeRaft {
   leaderId: number;
   readonly calls: string[];
   status(): RaftStatus;
-  transferLeadership(target: number): TransferRefusal | undefined;
+  transferLeadership(target: number): LeaderTransferRefusal | undefined;
   stepDown(): void;
 }
 
 /** The voters that `given` lacks are in contact, and not ahead. */
-function fakeReplica(given: readonly PeerStatus[], answer?: TransferRefusal): SlowDiskReplica & { raft: FakeRaft } {
+function fakeReplica(
+  given: readonly PeerStatus[],
+  answer?: LeaderTransferRefusal,
+): SlowDiskReplica & { raft: FakeRaft } {
   const peers = [2, 3, 4].map((id) => given.find(({ replicaId }) => replicaId === id) ?? peer(id));
   const calls: string[] = [];
   const raft: FakeRaft = {
@@ -192,7 +198,7 @@ test("only a few leaders move until one of their shards shows that the other dis
 
 test("an aborted transfer says whether the target may still take over", () => {
   const end = (asked: boolean): RequestState => {
-    const transfers = new PendingTransfers();
+    const transfers = new PendingLeadershipTransfer();
     const request = new RequestState("transfer", 1, 1_000);
     assert.equal(transfers.add(request, 2), undefined);
     const second = transfers.add(new RequestState("transfer", 1, 1_000), 3);

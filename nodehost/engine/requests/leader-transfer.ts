@@ -4,14 +4,14 @@
 import { OpError } from "../../../shared/errors.js";
 import type { Index, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { quorumSize } from "../../../shared/types/membership.js";
-import type { RaftCore, RaftStatus, TransferRefusal, TransferResult } from "../../raft/types.js";
+import type { LeaderTransferRefusal, LeaderTransferResult, RaftCore, RaftStatus } from "../../raft/types.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
 /** A voter that is at most this many entries behind the commit index can catch up during a transfer. */
 const CAUGHT_UP_ENTRIES = 1_000;
 
 /** Holds a replica's pending request for a leadership transfer. There is at most one at a time. */
-export class PendingTransfers {
+export class PendingLeadershipTransfer {
   #open: { readonly request: RequestState; readonly target: ReplicaId; begun: boolean } | undefined;
 
   get idle(): boolean {
@@ -45,7 +45,7 @@ export class PendingTransfers {
     request.fail("rejected", refusalError(refusal, raft, target));
   }
 
-  ended(result: TransferResult): void {
+  ended(result: LeaderTransferResult): void {
     if (this.#open?.begun !== true) return;
     const { request } = this.#open;
     this.#open = undefined;
@@ -64,7 +64,7 @@ function busyError(): OpError {
   return new OpError("DL_ERR_SYSTEM_BUSY", "a leader transfer is already in progress");
 }
 
-function refusalError(refusal: TransferRefusal, raft: RaftCore, target: ReplicaId): OpError {
+function refusalError(refusal: LeaderTransferRefusal, raft: RaftCore, target: ReplicaId): OpError {
   if (refusal === "busy") return busyError();
   if (refusal === "invalidTarget") {
     return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is not another voter of the shard`);
@@ -81,7 +81,7 @@ export function notLeaderError({ leaderId }: RaftCore): OpError {
  * Returns the error for an aborted transfer. Its outcome is certain only if the target was never asked to start an
  * election (TimeoutNow). Otherwise the target may still win.
  */
-function abortError({ target, reason, asked }: TransferResult): OpError {
+function abortError({ target, reason, asked }: LeaderTransferResult): OpError {
   if (reason === "targetRemoved") return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no longer a voter`);
   if (reason === "leadsAgain") return new OpError("DL_ERR_REJECTED", "this replica was elected again");
   const what = asked ? "did not take over" : "did not catch up";

@@ -43,7 +43,7 @@ export interface QueriedReplica {
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT if the range is invalid. The error names the invalid value. */
-export function checkRange({ firstIndex, lastIndex, maxBytes }: LogRange): void {
+export function checkLogQueryRange({ firstIndex, lastIndex, maxBytes }: LogRange): void {
   const bad = (what: string): never => {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   };
@@ -56,7 +56,7 @@ export function checkRange({ firstIndex, lastIndex, maxBytes }: LogRange): void 
 }
 
 /** Limits the number of simultaneous queries on one host. */
-export class LogQueries {
+export class LogQueryLimiter {
   readonly #logDb: LogDb;
   #open = 0;
 
@@ -65,7 +65,7 @@ export class LogQueries {
   }
 
   /**
-   * The range must have passed `checkRange`. Rejects with DL_ERR_SYSTEM_BUSY, DL_ERR_SHARD_NOT_READY or
+   * The range must have passed `checkLogQueryRange`. Rejects with DL_ERR_SYSTEM_BUSY, DL_ERR_SHARD_NOT_READY or
    * DL_ERR_LOGDB_CORRUPT.
    */
   async query(

@@ -10,7 +10,7 @@ import type { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { type BlockBody, type BlockBuilder, EntryType } from "../../../shared/raft/block.js";
-import { compressBody } from "../../../shared/raft/compressed-block.js";
+import { compressBlockBody } from "../../../shared/raft/compressed-block.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { compress, witnessError } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
@@ -20,7 +20,7 @@ import type { QueuedProposal } from "./requests.js";
  * Returns an error if a witness is asked to propose anything but a membership change. A witness applies only membership
  * changes, so it would never learn the outcome of any other proposal.
  */
-export function witnessRefusal(config: FullReplicaConfig, type: EntryType): OpError | undefined {
+export function checkWitnessProposal(config: FullReplicaConfig, type: EntryType): OpError | undefined {
   const answers = !config.isWitness || type === EntryType.ConfigChange;
   return answers ? undefined : witnessError(config.shardId, config.replicaId);
 }
@@ -33,7 +33,7 @@ export function blockCompressorFor(
   config: Pick<FullReplicaConfig, "entryCompression">,
 ): ((body: BlockBody) => BlockBody) | undefined {
   if (config.entryCompression === "none") return undefined;
-  return (body) => (body.bytes.length < COMPRESS_BYTES_MIN ? body : compressBody(body, compress));
+  return (body) => (body.bytes.length < COMPRESS_BYTES_MIN ? body : compressBlockBody(body, compress));
 }
 
 function asItIs(body: BlockBody): BlockBody {

@@ -1,10 +1,10 @@
 /** Proposals of an earlier term are reported as lost, once, when an entry of a later term is applied. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProposalTerms } from "./proposal-terms.js";
+import { LostProposalDetector } from "./proposal-terms.js";
 
 test("proposals are lost with their term, not earlier and not twice", () => {
-  const handed = new ProposalTerms(1);
+  const handed = new LostProposalDetector(1);
   assert.equal(handed.applied(3), undefined, "nothing is in flight");
   handed.note(3, 5);
   handed.note(3, 9);
@@ -18,7 +18,7 @@ test("proposals are lost with their term, not earlier and not twice", () => {
 });
 
 test("the outcome of proposals that a snapshot may contain stays unknown", () => {
-  const handed = new ProposalTerms(10);
+  const handed = new LostProposalDetector(10);
   handed.note(1, 14);
   handed.skipped();
   handed.note(1, 16);

@@ -22,7 +22,7 @@ export interface LostProposalRange {
  * (raft/proposals.ts), and terms never decrease along a log. Once this replica applies an entry of a later term, all
  * earlier proposals without a result are therefore in no log and never will be.
  */
-export class ProposalTerms {
+export class LostProposalDetector {
   /** Proposals below this sequence are resolved, or can no longer be resolved. */
   #from: number;
   /** The terms whose proposals may still be pending, oldest first. There is nearly always just one term. */

@@ -19,18 +19,18 @@ import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
-import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
+import type { DroppedRequests, RaftCore, ReadState } from "../../raft/types.js";
 import { decompressedEntriesOf } from "../../rsm/index.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import { LogAdmissionWindow } from "../common/log-window.js";
 import type { ReplicaPorts } from "../common/ports.js";
 import { LatencyProbe } from "../common/request-latency.js";
-import { LeaderRequests } from "./leader-requests.js";
+import { PendingTransferAndPromotions } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { blockCompressorFor, ProposalQueue } from "./proposal-queue.js";
-import { ProposalTerms } from "./proposal-terms.js";
-import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
-import { WaitingProposals } from "./waiting-proposals.js";
+import { LostProposalDetector } from "./proposal-terms.js";
+import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
+import { ProposalsAwaitingTransfer } from "./waiting-proposals.js";
 
 /**
  * Requests that wait for a leadership transfer are checked this many times per election timeout. They are also checked
@@ -87,7 +87,7 @@ const COMMAND_BYTES = 1024;
  * Returns the size that the replica's admission control (`LogAdmissionWindow`) counts for `count` commands, which have
  * `bytes` in total.
  */
-export function sizeInLog(count: number, bytes: number): number {
+export function admissionBytesOf(count: number, bytes: number): number {
   return count * COMMAND_BYTES + bytes;
 }
 
@@ -96,7 +96,7 @@ export class RequestTracker implements RequestCounts {
   readonly proposals: PendingProposals;
   readonly reads: PendingReads;
   readonly queue: ProposalQueue;
-  readonly leading: LeaderRequests;
+  readonly leading: PendingTransferAndPromotions;
   /**
    * Admission control for this replica's log. It times commands from their proposal until they are applied, even if
    * their requests time out earlier.
@@ -110,11 +110,11 @@ export class RequestTracker implements RequestCounts {
   readonly #ports: TrackerPorts;
   readonly #meter: OverloadMeter;
   readonly #probe: LatencyProbe;
-  readonly #handed: ProposalTerms;
+  readonly #handed: LostProposalDetector;
   /** The sequence number of the last applied entry that this replica proposed. */
   #lastApplied = 0;
   /** The proposals that wait for a leadership transfer to end. Created when the first proposal has to wait. */
-  #waiting: WaitingProposals | undefined;
+  #waiting: ProposalsAwaitingTransfer | undefined;
   /** True while queued reads wait for the next leader. */
   #areReadsWaiting = false;
   /**
@@ -134,11 +134,11 @@ export class RequestTracker implements RequestCounts {
     this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
     this.queue = new ProposalQueue(ports.builder, blockCompressorFor(owner.config));
-    this.leading = new LeaderRequests(owner.shardId, ports.logger);
+    this.leading = new PendingTransferAndPromotions(owner.shardId, ports.logger);
     this.droppedProposals = counts.droppedProposals;
     this.droppedReads = counts.droppedReads;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
-    this.#handed = new ProposalTerms(nextSequence);
+    this.#handed = new LostProposalDetector(nextSequence);
   }
 
   get nextSequence(): number {
@@ -295,7 +295,7 @@ export class RequestTracker implements RequestCounts {
   }
 
   #wait(proposal: QueuedProposal, sequence: number, count: number): void {
-    this.#waiting ??= new WaitingProposals();
+    this.#waiting ??= new ProposalsAwaitingTransfer();
     this.#waiting.add(proposal, sequence, count);
   }
 
@@ -328,7 +328,7 @@ export class RequestTracker implements RequestCounts {
       // If only the last commands of a batch are waiting, they may be submitted only if the batch's first commands are
       // known to be applied. That is unknown after a snapshot has replaced their entries (see `skipped`).
       const mayHaveGap = count < request.count && request.resubmittable === undefined;
-      if (isOvertaken || mayHaveGap) request.drop(count, dropError("leaderChanged"));
+      if (isOvertaken || mayHaveGap) request.drop(count, droppedRequestError("leaderChanged"));
       else if (raft.leaderId === 0) this.#dropLeaderless(request, count);
       else {
         const firstSequence = this.proposals.add(request, count);
@@ -340,7 +340,7 @@ export class RequestTracker implements RequestCounts {
 
   #dropLeaderless(request: RequestState, count: number): void {
     this.droppedProposals += count;
-    request.drop(count, dropError("noLeader", this.#owner.waiting));
+    request.drop(count, droppedRequestError("noLeader", this.#owner.waiting));
   }
 
   #mayResubmit(nowMs: TimeMs): boolean {
@@ -372,7 +372,7 @@ export class RequestTracker implements RequestCounts {
     const { sequence } = body.firstKey;
     this.#probe.proposed(sequence, nowMs);
     this.#handed.note(raft.term, sequence + body.count);
-    this.window.enter(sequence + body.count - 1, sizeInLog(body.count, body.bytes.length), nowMs);
+    this.window.enter(sequence + body.count - 1, admissionBytesOf(body.count, body.bytes.length), nowMs);
     raft.propose(body, nowMs);
   }
 
@@ -424,7 +424,9 @@ export class RequestTracker implements RequestCounts {
     const lost = this.#handed.applied(term);
     if (lost === undefined) return;
     this.window.forget(lost.firstSequence, lost.firstSequence + lost.count - 1);
-    this.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"), (...kept) => this.#keep(...kept));
+    this.proposals.drop(lost.firstSequence, lost.count, droppedRequestError("leaderChanged"), (...kept) =>
+      this.#keep(...kept),
+    );
   }
 
   /** A snapshot replaced entries that were not applied here. */
@@ -445,11 +447,11 @@ export class RequestTracker implements RequestCounts {
     reads.release(applied);
   }
 
-  drop({ kind, firstKey, count, reason }: Dropped): void {
+  drop({ kind, firstKey, count, reason }: DroppedRequests): void {
     if (!this.isOwn(firstKey)) return;
     const { proposals, reads } = this;
     this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
-    const error = dropError(reason, reason === "noLeader" ? this.#owner.waiting : "");
+    const error = droppedRequestError(reason, reason === "noLeader" ? this.#owner.waiting : "");
     const nowMs = this.#ports.env.now();
     if (kind !== "readIndex") this.window.forget(firstKey.sequence, firstKey.sequence + count - 1);
     if (kind === "readIndex") {

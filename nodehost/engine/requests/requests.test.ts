@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { dropError, errorOf, RequestState, timeoutError } from "./requests.js";
+import { droppedRequestError, RequestState, requestErrorOf, timeoutError } from "./requests.js";
 
 const BUSY = new OpError("DL_ERR_SYSTEM_BUSY");
 
@@ -74,11 +74,11 @@ test("errors state the outcome: a late read had no effect, a late proposal may h
     assert.equal(timeoutError(kind, 1).outcome, "unknown");
   }
   for (const reason of ["noLeader", "configChangePending", "leaderChanged", "transferring", "busy"] as const) {
-    assert.equal(dropError(reason).outcome, "rejected");
-    assert.equal(dropError(reason).retryable, true, reason);
+    assert.equal(droppedRequestError(reason).outcome, "rejected");
+    assert.equal(droppedRequestError(reason).retryable, true, reason);
   }
-  assert.equal(dropError("notMember").retryable, false);
-  assert.equal(errorOf({ code: "timeout", index: 0 }).code, "DL_ERR_TIMEOUT");
-  assert.equal(errorOf({ code: "rejected", index: 0 }).code, "DL_ERR_REJECTED");
-  assert.equal(errorOf({ code: "dropped", error: BUSY, index: 0 }), BUSY);
+  assert.equal(droppedRequestError("notMember").retryable, false);
+  assert.equal(requestErrorOf({ code: "timeout", index: 0 }).code, "DL_ERR_TIMEOUT");
+  assert.equal(requestErrorOf({ code: "rejected", index: 0 }).code, "DL_ERR_REJECTED");
+  assert.equal(requestErrorOf({ code: "dropped", error: BUSY, index: 0 }), BUSY);
 });

@@ -242,7 +242,7 @@ function callGuarded(call: Listener, result: RequestResult): void {
 }
 
 /** The error that a `syncX` call throws if the request did not complete. */
-export function errorOf(result: RequestResult): OpError {
+export function requestErrorOf(result: RequestResult): OpError {
   if (result.error !== undefined) return result.error;
   return new OpError(result.code === "timeout" ? "DL_ERR_TIMEOUT" : "DL_ERR_REJECTED", result.code);
 }
@@ -257,7 +257,7 @@ export function timeoutError(kind: RequestKind, shardId: number): OpError {
  * Returns the error for a request that the core dropped. Such a request was certainly not appended. `waiting` says what
  * the replica waits for.
  */
-export function dropError(reason: DropReason, waiting = ""): OpError {
+export function droppedRequestError(reason: DropReason, waiting = ""): OpError {
   switch (reason) {
     case "configChangePending":
       return new OpError("DL_ERR_CONFIG_CHANGE_PENDING");
@@ -284,7 +284,7 @@ export function dropError(reason: DropReason, waiting = ""): OpError {
 }
 
 /** Times out the requests whose deadline has passed. */
-export function expire(requests: Iterable<RequestState>, nowMs: TimeMs): void {
+export function timeOutOverdueRequests(requests: Iterable<RequestState>, nowMs: TimeMs): void {
   for (const request of requests) {
     if (request.deadlineMs <= nowMs) request.fail("timeout", timeoutError(request.kind, request.shardId));
   }

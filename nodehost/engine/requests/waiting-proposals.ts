@@ -9,10 +9,10 @@
  */
 import type { OpError } from "../../../shared/errors.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import { dropError, type QueuedProposal, type RequestState } from "./requests.js";
+import { droppedRequestError, type QueuedProposal, type RequestState } from "./requests.js";
 
 /** A proposal, or the rest of a batch, that waits for the end of a leadership transfer. */
-export interface WaitingProposal {
+export interface ProposalAwaitingTransfer {
   readonly proposal: QueuedProposal;
   /** The former sequence number of the first waiting command. */
   sequence: number;
@@ -24,8 +24,8 @@ export interface WaitingProposal {
 }
 
 /** The proposals of one replica that wait for the end of a leadership transfer. */
-export class WaitingProposals {
-  readonly #waiting = new Map<RequestState, WaitingProposal>();
+export class ProposalsAwaitingTransfer {
+  readonly #waiting = new Map<RequestState, ProposalAwaitingTransfer>();
   #count = 0;
   #bytes = 0;
   #deadlineMs: TimeMs = Number.POSITIVE_INFINITY;
@@ -63,7 +63,7 @@ export class WaitingProposals {
   }
 
   /** Removes all proposals, and returns those that are still open, oldest first. */
-  takeAll(): WaitingProposal[] {
+  takeAll(): ProposalAwaitingTransfer[] {
     const open = [...this.#waiting.values()].filter(({ proposal }) => !proposal.request.settled);
     this.#waiting.clear();
     this.#count = 0;
@@ -88,7 +88,7 @@ export class WaitingProposals {
       this.#waiting.delete(request);
       this.#count -= count;
       this.#bytes -= sizeOf(proposal);
-      error ??= dropError("transferring");
+      error ??= droppedRequestError("transferring");
       request.drop(count, error);
     }
   }

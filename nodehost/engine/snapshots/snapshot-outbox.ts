@@ -8,15 +8,15 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
-import { targetOf } from "../../../shared/types/membership.js";
+import { memberAddressOf } from "../../../shared/types/membership.js";
 import type { ReplicaKey } from "../../logdb/port.js";
-import type { RaftCore, SnapshotRequest } from "../../raft/types.js";
-import { isDamage } from "../../rsm/index.js";
+import type { RaftCore, SnapshotSendRequest } from "../../raft/types.js";
+import { isCorruptionError } from "../../rsm/index.js";
 import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
-import { isBusy } from "../common/send-slots.js";
+import { isSystemBusyError } from "../common/send-slots.js";
 import { LogPins } from "./log-pins.js";
 
 /**
@@ -61,7 +61,7 @@ function nothingOf(newest: SnapshotMeta): Source {
 async function* noChunks(): AsyncGenerator<Uint8Array> {}
 
 /** What a `SnapshotOutbox` gets from its owner: a signal that aborts its transfers, and a callback for damage. */
-export interface OutboxHooks {
+export interface SnapshotOutboxHooks {
   readonly signal: AbortSignal;
   /** Called if the snapshot file is damaged. */
   readonly damaged: (meta: SnapshotMeta, why: string) => void;
@@ -78,7 +78,7 @@ export class SnapshotOutbox {
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #backoffs = new Map<ReplicaId, Backoff>();
 
-  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, hooks: OutboxHooks) {
+  constructor(replica: SnapshottingReplica, ports: ReplicaPorts, hooks: SnapshotOutboxHooks) {
     this.#replica = replica;
     this.#ports = ports;
     this.#signal = hooks.signal;
@@ -100,7 +100,7 @@ export class SnapshotOutbox {
    * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one or recently had no disk space
    * for one. Reports to the core how the stream ended.
    */
-  send(request: SnapshotRequest, newest: SnapshotMeta | undefined): void {
+  send(request: SnapshotSendRequest, newest: SnapshotMeta | undefined): void {
     const { to } = request;
     if (this.#sending.has(to)) return;
     const backoff = this.#backoffs.get(to);
@@ -130,7 +130,7 @@ export class SnapshotOutbox {
         this.#failed(to, sending.index, error);
         // `#damaged` reports a damaged snapshot file. Skip the report for an on-disk state machine: it streams its own
         // data, so the damage is not in a snapshot file.
-        if (isDamage(error) && !onDisk) this.#damaged(newest, errorText(error));
+        if (isCorruptionError(error) && !onDisk) this.#damaged(newest, errorText(error));
       },
     );
   }
@@ -150,11 +150,11 @@ export class SnapshotOutbox {
     return sending?.meter.progress(sending.totalBytes);
   }
 
-  async #stream(request: SnapshotRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
+  async #stream(request: SnapshotSendRequest, newest: SnapshotMeta, sending: Sending): Promise<void> {
     const { shardId, replicaId, raft } = this.#replica;
     const { to, term } = request;
     const { events, transport, sendRate } = this.#ports;
-    const target = targetOf(raft.membership, to);
+    const target = memberAddressOf(raft.membership, to);
     if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
     const source = request.witness ? nothingOf(newest) : await this.#open(newest, true);
     try {
@@ -200,7 +200,7 @@ export class SnapshotOutbox {
     const { shardId, replicaId } = this.#replica;
     const why = errorText(error);
     // A busy receiver is normal while many shards are repaired, and the transfer is retried.
-    const level = isBusy(error) ? "debug" : "warn";
+    const level = isSystemBusyError(error) ? "debug" : "warn";
     this.#ports.logger[level]({ shardId, replicaId, to, error: why }, "sending a snapshot failed");
     this.#ended(to, index, false, why);
   }

@@ -9,9 +9,9 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { SnapshotTransferProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { ESTIMATE_BYTES, REPLAY_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_COST_BYTES, type SizedStateMachine } from "../../../shared/types/storage.js";
 import type { LogUpdate } from "../../logdb/port.js";
-import type { SnapshotRequest } from "../../raft/types.js";
+import type { SnapshotSendRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import { isUserSpecified } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
@@ -141,7 +141,7 @@ export class Snapshotter {
    * to load. 0 for custom state machines.
    */
   #replayBytes(): number {
-    return this.#machine()[REPLAY_BYTES]?.() ?? 0;
+    return this.#machine()[REPLAY_COST_BYTES]?.() ?? 0;
   }
 
   #logBytesMax(): number {
@@ -313,7 +313,7 @@ export class Snapshotter {
   }
 
   /** Sends a snapshot to a follower that needs compacted entries. */
-  send(request: SnapshotRequest): void {
+  send(request: SnapshotSendRequest): void {
     this.#sender.send(request, this.#newest);
   }
 

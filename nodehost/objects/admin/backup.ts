@@ -3,7 +3,7 @@
  * its objects.
  */
 
-import { timerFields } from "../../../shared/client/objects/timer-transfer.js";
+import { decodeTimerFields } from "../../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Row } from "../../../shared/objects/collection.js";
 import {
@@ -12,16 +12,16 @@ import {
   type ObjectRecord,
   sizeOfTimer,
 } from "../../../shared/objects/operations.js";
-import { decodeRowKey, encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
-import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { decodeRowKey, encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { decodeValue, EXACT_ENCODING, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { producerToIterable } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { Answers } from "../state/answers.js";
+import { StoredAnswers } from "../state/answers.js";
 import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
 import type { Provenance } from "../state/provenance.js";
 import { PAUSE_ROW } from "../state/shard-state.js";
-import { readHead, readRow, readSnapshot, type SnapshotReaders, writeHead } from "../state/snapshot.js";
+import { readRow, readSnapshot, readSnapshotHead, type SnapshotReaders, writeSnapshotHead } from "../state/snapshot.js";
 import { NEVER_SPLIT } from "../state/split.js";
 import {
   baseVersionOf,
@@ -32,9 +32,9 @@ import {
   versionOfRow,
 } from "../state/stored-object.js";
 import { objectIdOf, TaskStore } from "../state/task-store.js";
-import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
+import { readTimer, TIMER_ROW_PREFIX, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
-import { type AlarmFields, alarmFields, encodedTimer, exportedTime, timerOfTask } from "./timer-transfer.js";
+import { type AlarmFields, alarmFields, encodedTimer, exportedDueTimeOf, timerOfTask } from "./timer-transfer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -45,7 +45,7 @@ const HEAD_BYTES_MAX = 16 * 1024 * 1024;
  * True if this payload begins like the snapshot of an object shard. The content has to be inspected, because a backup
  * records only the name of a shard's app.
  */
-export async function isObjectPayload(payload: Chunks): Promise<boolean> {
+export async function isObjectSnapshot(payload: Chunks): Promise<boolean> {
   try {
     for await (const _ of rewriteSnapshotForRestore(payload, new Map())) return true;
   } catch (error) {
@@ -55,9 +55,9 @@ export async function isObjectPayload(payload: Chunks): Promise<boolean> {
 }
 
 /** The log index of the last entry in this payload. Throws MalformedError. */
-export async function indexOfPayload(payload: Chunks): Promise<number> {
+export async function readSnapshotLogIndex(payload: Chunks): Promise<number> {
   for await (const head of rewriteSnapshotForRestore(payload, new Map())) {
-    return readHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
+    return readSnapshotHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
   }
   return 0;
 }
@@ -93,7 +93,7 @@ export async function* rewriteSnapshotForRestore(payload: Chunks, shardIds: Read
  * its replicas have announced, the backup's hold (state/holds.ts), and the split state.
  */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
-  const head = readHead(r);
+  const head = readSnapshotHead(r);
   r.end();
   const received = new Map<number, number>([PAUSE_ROW]);
   for (const [from, last] of head.received) {
@@ -102,7 +102,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
   }
   const w = new ValueWriter();
   const frame = w.beginFrame();
-  writeHead(w, { ...head, received, announced: new Map(), holds: [], split: NEVER_SPLIT }).endFrame(frame);
+  writeSnapshotHead(w, { ...head, received, announced: new Map(), holds: [], split: NEVER_SPLIT }).endFrame(frame);
   return w.finish();
 }
 
@@ -140,11 +140,11 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
       const { type, key, refs } = readObject(r, String);
       types.add(type);
       for (const { id, name, size } of refs?.collections ?? []) {
-        if (size > 0) collections.set(encodeNumber(id), { type, key, collection: name });
+        if (size > 0) collections.set(encodeSortableNumber(id), { type, key, collection: name });
       }
     },
     row: (r) => {
-      if (readRow(r).prefix === TIMERS) hasTimers = true;
+      if (readRow(r).prefix === TIMER_ROW_PREFIX) hasTimers = true;
     },
     task: (r) => tasks.restore(r),
     sent: (r) => {
@@ -153,7 +153,7 @@ export async function readSnapshotInventory(payload: Chunks): Promise<SnapshotIn
     },
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
-  const times = new Map(alarms.map((task) => [objectIdOf(task), exportedTime(task)]));
+  const times = new Map(alarms.map((task) => [objectIdOf(task), exportedDueTimeOf(task)]));
   const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
   return {
     types,
@@ -190,8 +190,8 @@ export async function* readObjectsWithSpool(
   const timers = await readTimers(payload, work);
   const row = (r: ValueReader): void => {
     const { prefix, key, value } = readRow(r);
-    const id = key.slice(0, NUMBER_CHARS);
-    if (prefix === "rows" && work.collections.has(id)) spool.add(id, [key.slice(NUMBER_CHARS), value]);
+    const id = key.slice(0, SORTABLE_NUMBER_CHARS);
+    if (prefix === "rows" && work.collections.has(id)) spool.add(id, [key.slice(SORTABLE_NUMBER_CHARS), value]);
   };
   try {
     if (work.collections.size > 0) await readSnapshotSections(payload(), { row });
@@ -222,12 +222,12 @@ function* recordsOf(
   const { type, key, version, state, refs } = stored;
   const decodeRow = (row: SpooledRow) => rowOf(row, stored);
   const [first = [], ...others] = pagesOf(timers);
-  for (const page of others) yield { type, key, ...timerFields(page) };
+  for (const page of others) yield { type, key, ...decodeTimerFields(page) };
   const collections: [string, { last: number; rows: Row[] }][] = [];
   const separateRows: [string, number][] = [];
   let bytes = 0;
   for (const { name, id: number, size, last } of refs?.collections ?? []) {
-    const id = encodeNumber(number);
+    const id = encodeSortableNumber(number);
     const isLarge = bytes + spool.bytesOf(id) > EXPORT_PAGE_LIMITS.bytes;
     collections.push([name, { last, rows: isLarge ? [] : [...spool.pages(id)].flat().map(decodeRow) }]);
     if (isLarge) {
@@ -239,9 +239,9 @@ function* recordsOf(
     type,
     key,
     version,
-    state: decodeValue(encodeWith(state, "state", EXACT)),
+    state: decodeValue(encodeWith(state, "state", EXACT_ENCODING)),
     ...alarm,
-    ...timerFields(first),
+    ...decodeTimerFields(first),
     ...(collections.length > 0 && { collections: Object.fromEntries(collections) }),
     ...(separateRows.length > 0 && { separateRows: Object.fromEntries(separateRows) }),
     ...(others.length > 0 && { separateTimers: timers.length - first.length }),
@@ -268,7 +268,7 @@ async function readTimers(
   for (const timer of dueTimers) add(timer);
   const row = (r: ValueReader): void => {
     const { prefix, key, value } = readRow(r);
-    if (prefix === TIMERS) add(readTimer(key, value));
+    if (prefix === TIMER_ROW_PREFIX) add(readTimer(key, value));
   };
   if (hasTimers) await readSnapshotSections(payload(), { row });
   return timers;
@@ -310,7 +310,7 @@ export function readSnapshotSections(payload: Chunks, parts: Partial<SnapshotRea
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),
     row: readRow,
-    client: (r, version) => new Answers().restore(r, version),
+    client: (r, version) => new StoredAnswers().restore(r, version),
     task: (r) => new TaskStore().restore(r),
     sent: readSentFrame,
     givenUp: (r) => new GivenUpEffects().restore(r),

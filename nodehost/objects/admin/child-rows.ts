@@ -3,18 +3,23 @@
  * totals. This relies on the order within a snapshot: all objects come before the first row.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { slotOf, slotOfRange } from "../../../shared/codec/slots.js";
-import { decodeIndexValue, NUMBER_CHARS, readNumber } from "../../../shared/objects/order.js";
+import { hashKeyBytesToSlot, hashKeyToSlot } from "../../../shared/codec/slots.js";
+import { decodeIndexValue, readSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue, isPlain, ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
-import { CHANGES } from "../state/change-log.js";
+import { CHANGE_LOG_PREFIX } from "../state/change-log.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
-import { ASKS, HELD_OBJECTS, IMPORTS, objectKeyOfRowKey } from "../state/import-rows.js";
+import {
+  HELD_OBJECTS_PREFIX,
+  IMPORT_PROGRESS_PREFIX,
+  OPEN_ASKS_PREFIX,
+  objectKeyOfRowKey,
+} from "../state/import-rows.js";
 import type { IndexSet } from "../state/index-sets.js";
-import { readRefs } from "../state/stored-object.js";
-import { HELD_TIMERS, TIMERS } from "../state/timer-rows.js";
+import { readObjectRowRefs } from "../state/stored-object.js";
+import { HELD_TIMER_ROW_PREFIX, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
 
 /** Length of an index's key prefix (`StoredIndex.start`). */
-const START_CHARS = NUMBER_CHARS + 1;
+const START_CHARS = SORTABLE_NUMBER_CHARS + 1;
 const WORD_BITS = 30;
 
 type WriteRow = (w: ValueWriter) => unknown;
@@ -59,7 +64,7 @@ export class ChildRowFilter {
     if (this.#last === undefined || !r.skips(this.#last.type)) this.#last = this.#tallyOf(r.text());
     const tally = this.#last;
     tally.all += 1;
-    const isKept = this.#has(slotOfRange(bytes, r.skipBlob(), r.offset));
+    const isKept = this.#has(hashKeyBytesToSlot(bytes, r.skipBlob(), r.offset));
     r.varint();
     const version = r.varint();
     if (isKept) {
@@ -70,7 +75,7 @@ export class ChildRowFilter {
     r.varint();
     r.skipValue();
     if (r.offset >= end) return false;
-    const { collections, incarnation } = readRefs(new ValueReader(bytes.subarray(r.offset, end)));
+    const { collections, incarnation } = readObjectRowRefs(new ValueReader(bytes.subarray(r.offset, end)));
     for (const { id } of collections) this.#addForeign(id);
     if (incarnation !== 0) this.#addForeign(incarnation);
     return false;
@@ -80,18 +85,24 @@ export class ChildRowFilter {
   keepsRow(r: ValueReader): boolean {
     if (!r.skips(this.#prefix)) this.#prefix = r.text();
     const prefix = this.#prefix;
-    if (prefix === "rows" || prefix === TIMERS || prefix === "due" || prefix === HELD_TIMERS || prefix === ASKS) {
+    if (
+      prefix === "rows" ||
+      prefix === TIMER_ROW_PREFIX ||
+      prefix === "due" ||
+      prefix === HELD_TIMER_ROW_PREFIX ||
+      prefix === OPEN_ASKS_PREFIX
+    ) {
       r.varint();
-      if (prefix === "due") readNumber(r);
-      return !this.#isForeign(readNumber(r));
+      if (prefix === "due") readSortableNumber(r);
+      return !this.#isForeign(readSortableNumber(r));
     }
     const key = r.text();
     switch (prefix) {
       case "entries":
         return this.#keepsEntry(key);
-      case HELD_OBJECTS:
-      case IMPORTS:
-        return this.#has(slotOf(objectKeyOfRowKey(key)));
+      case HELD_OBJECTS_PREFIX:
+      case IMPORT_PROGRESS_PREFIX:
+        return this.#has(hashKeyToSlot(objectKeyOfRowKey(key)));
       // An import uploads some rows in advance. These rows do not name their object, so both children get them. The
       // child that does not get the object later discards them as abandoned.
       case "staged":
@@ -99,7 +110,7 @@ export class ChildRowFilter {
       case "counters":
         return true;
       // Both children get the whole change log, so a reader's position in the parent is also valid in each child.
-      case CHANGES:
+      case CHANGE_LOG_PREFIX:
         return true;
       case "indexSets":
         this.#indexSets.set(key, indexSetOf(decodeValue(r.blob())));
@@ -139,8 +150,8 @@ export class ChildRowFilter {
 
   #keepsEntry(key: string): boolean {
     const place = key.slice(START_CHARS);
-    if (!place.startsWith(INDEX_FAILURE_MARKER)) return this.#has(slotOf(decodeIndexValue(place).rest));
-    if (!this.#has(slotOf(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
+    if (!place.startsWith(INDEX_FAILURE_MARKER)) return this.#has(hashKeyToSlot(decodeIndexValue(place).rest));
+    if (!this.#has(hashKeyToSlot(place.slice(INDEX_FAILURE_MARKER.length)))) return false;
     const start = key.slice(0, START_CHARS);
     this.#leftOut.set(start, (this.#leftOut.get(start) ?? 0) + 1);
     return true;

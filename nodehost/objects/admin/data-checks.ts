@@ -13,18 +13,18 @@ import { checkArguments, WrongArguments } from "../../../shared/objects/schemas.
 import {
   copyValue,
   decodeValue,
-  EXACT,
+  EXACT_ENCODING,
   encodeWith,
   isPlain,
-  type Plain,
+  type PlainObject,
   type StateContainer,
 } from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
-import { indexValueOf, stateOf } from "../run/application.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
+import { indexValueOf, stateForDefinition } from "../run/application.js";
 import { isDiscardableResult, stateTooLargeReason } from "../run/command-batch.js";
-import { declarationOf } from "../run/declarations.js";
-import { detailsOf, reasonOf } from "../run/failures.js";
-import { objectVersionBlockReason, taskVersionBlockReason } from "../run/gate.js";
+import { indexDeclarationOf } from "../run/declarations.js";
+import { ownErrorMessageOf, thrownTextAndStack } from "../run/failures.js";
+import { objectTooNewReason, taskTooNewReason } from "../run/gate.js";
 import { argumentsOf, type Methods, methodsOf } from "../run/method.js";
 import { hasMigrate, migratedRow } from "../run/row-migration.js";
 import { INDEX_FAILURE_MARKER } from "../state/data-changes.js";
@@ -33,7 +33,7 @@ import { type IndexSet, isSameIndex, type StoredIndex } from "../state/index-set
 import { bytesOfRow, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
 import { type Ask, effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
 import { type EffectTask, qualifiedMethodName, type Task } from "../state/task-store.js";
-import { type FindingCause, Findings, type Problem, type StoredItemRef } from "./findings.js";
+import { type FindingCause, Findings, type StoredItemProblem, type StoredItemRef } from "./findings.js";
 
 /** Identifies a stored row's collection, and the object that owns the collection. */
 export interface StoredCollectionRef extends Pick<StoredItemRef, "type" | "key" | "name"> {
@@ -66,7 +66,7 @@ const TICK_MS = 2;
 type Convert<Value> = (value: Value, from: number, to: number) => Value;
 
 /** Checks stored objects, rows and tasks against the object definitions of a new release, and collects the findings. */
-export class DataChecks {
+export class StoredDataChecker {
   readonly findings = new Findings();
   readonly checked = { objects: 0, rows: 0, work: 0 };
   /** The number of checked objects and rows for which a `migrate` was called. */
@@ -96,7 +96,7 @@ export class DataChecks {
   indexes(type: string, { indexes }: IndexSet): void {
     const definition = this.#definitions.get(type);
     if (definition === undefined) return;
-    const declared = declarationOf(definition, FEATURE_LEVEL);
+    const declared = indexDeclarationOf(definition, FEATURE_LEVEL_MAX);
     const isKept = (index: StoredIndex): boolean => isSameIndex(declared, declared.names.indexOf(index.name), index);
     this.keptIndexes.set(
       type,
@@ -122,13 +122,17 @@ export class DataChecks {
   }
 
   #state(place: StoredItemRef, stored: StoredObject, definition: ObjectDefinition): StateContainer | undefined {
-    const newer = objectVersionBlockReason("command", stored, definition);
+    const newer = objectTooNewReason("command", stored, definition);
     if (newer !== undefined) return void this.findings.add(place, { cause: "newer", error: newer });
     if (stored.version === definition.version || definition.migrate === undefined) return stored.state;
     this.migrated.objects += 1;
     return this.#migrate(place, stored.state, [stored.version, definition.version], (old, from, to) => {
-      const state = stateOf({ ...stored, state: old, version: from }, { ...definition, version: to }, FEATURE_LEVEL);
-      const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT).length);
+      const state = stateForDefinition(
+        { ...stored, state: old, version: from },
+        { ...definition, version: to },
+        FEATURE_LEVEL_MAX,
+      );
+      const error = stateTooLargeReason(stored.type, encodeWith(state, "state", EXACT_ENCODING).length);
       if (error !== undefined) throw new Mistake(error);
       return state;
     });
@@ -206,7 +210,7 @@ export class DataChecks {
     if (task.kind === TaskKind.Expiry) return;
     const place = placeOf(task);
     const definition = this.#definitions.get(task.type);
-    const newer = taskVersionBlockReason({ definitions: this.#definitions }, task, undefined);
+    const newer = taskTooNewReason({ definitions: this.#definitions }, task, undefined);
     if (newer !== undefined) this.findings.add(place, { cause: "newer", error: newer });
     else if (task.kind === TaskKind.Effect) this.#effect(place, task, definition);
     else {
@@ -271,7 +275,7 @@ export class DataChecks {
 function drops(old: unknown, next: unknown): boolean {
   if (Array.isArray(old) && Array.isArray(next)) return old.some((item, at) => drops(item, next[at]));
   if (!isPlain(old) || !isPlain(next)) return isFilled(old) && !isFilled(next);
-  const onlyIn = (one: Plain, other: Plain): number =>
+  const onlyIn = (one: PlainObject, other: PlainObject): number =>
     Object.keys(one).filter((name) => isFilled(one[name]) && !Object.hasOwn(other, name)).length;
   if (onlyIn(old, next) > onlyIn(next, old)) return true;
   return Object.keys(old).some((name) => Object.hasOwn(next, name) && drops(old[name], next[name]));
@@ -292,7 +296,7 @@ function placeOf(task: Task): StoredItemRef {
   return { kind: KINDS[kind], type, key, name: task.name, ...(task.kind === TaskKind.Timer && { item: task.label }) };
 }
 
-function problemOf(cause: FindingCause, error: unknown): Problem {
+function problemOf(cause: FindingCause, error: unknown): StoredItemProblem {
   if (error instanceof WrongArguments && "cause" in error) {
     const inner = problemOf(cause, error.cause);
     return { ...inner, error: `${error.message}: ${inner.error}` };
@@ -303,9 +307,9 @@ function problemOf(cause: FindingCause, error: unknown): Problem {
     error instanceof MalformedError ||
     isOpError(error)
   ) {
-    return { cause, error: reasonOf(error) };
+    return { cause, error: ownErrorMessageOf(error) };
   }
-  const { text, stack } = detailsOf(error);
+  const { text, stack } = thrownTextAndStack(error);
   const at = stack.split("\n").find((frame) => /:\d+\)?$/.test(frame) && !frame.includes("node:"));
   return { cause, error: text, ...(at !== undefined && { at }) };
 }

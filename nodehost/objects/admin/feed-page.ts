@@ -7,7 +7,7 @@
  * progress. An item is delivered even if the listing has not reached its object, because a reader that has gone back to
  * an older cursor may already have that object.
  */
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { ChangesRequest } from "../../../shared/objects/changes.js";
 import { type BacklogAnswer, type BacklogPart, FEED_PAGE_BYTES } from "../../../shared/objects/feed-backlog.js";
 import {
@@ -17,9 +17,9 @@ import {
   sizeOfRow,
   sizeOfTimer,
 } from "../../../shared/objects/operations.js";
-import { decodeRowKey, justAfter } from "../../../shared/objects/order.js";
-import { EXACT, encodeWith } from "../../../shared/objects/value.js";
-import { type ChangeItem, type ChangeLog, ItemKind } from "../state/change-log.js";
+import { decodeRowKey, successorKey } from "../../../shared/objects/order.js";
+import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
+import { type ChangeItem, ChangeItemKind, type ChangeLog } from "../state/change-log.js";
 import type { ShardMachine } from "../state/machine.js";
 import {
   baseVersionOf,
@@ -32,10 +32,10 @@ import {
 import { EXPIRY_LABEL } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
 import type { FeedProgress, ListingPosition } from "./feed-position.js";
-import { alarmFields, encodedTimer, exportedTime, timerOfTask, timerPage } from "./timer-transfer.js";
+import { alarmFields, encodedTimer, exportedDueTimeOf, timerOfTask, timerPage } from "./timer-transfer.js";
 
 /** A page ends when it reaches any of these limits, so that it blocks the event loop for only a few milliseconds. */
-export const FEED_PAGE = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
+export const FEED_PAGE_LIMITS = { objects: 500, keys: 2_000, bytes: FEED_PAGE_BYTES, logBytes: 256 * 1024 } as const;
 /**
  * The part name of an object's timers. An object's "parts" are its collections and its timers. A collection's part name
  * is the collection's name, and no collection can have the name that the timers use.
@@ -59,7 +59,7 @@ interface Draft {
 }
 
 /** Collects one page of a shard's change feed: changed objects, and then objects of the initial listing. */
-export class FeedPage {
+export class FeedPageBuilder {
   readonly #machine: ShardMachine;
   readonly #request: ChangesRequest;
   readonly #drafts = new Map<string, Draft>();
@@ -73,7 +73,7 @@ export class FeedPage {
   constructor(machine: ShardMachine, request: ChangesRequest) {
     this.#machine = machine;
     this.#request = request;
-    this.#bytesMax = FEED_PAGE.bytes * (request.scale ?? 1);
+    this.#bytesMax = FEED_PAGE_LIMITS.bytes * (request.scale ?? 1);
   }
 
   /**
@@ -101,7 +101,7 @@ export class FeedPage {
     const { listing } = from;
     let { offset, afterKey } = from;
     for (const item of log.itemsFrom(offset)) {
-      if (offset - from.offset >= FEED_PAGE.logBytes) return { offset, afterKey, listing };
+      if (offset - from.offset >= FEED_PAGE_LIMITS.logBytes) return { offset, afterKey, listing };
       if (this.wants(item)) {
         if (!this.#hasSpaceFor(item)) return { offset, afterKey, listing };
         afterKey = this.#addItem(item, afterKey);
@@ -111,14 +111,14 @@ export class FeedPage {
     }
     // Reset the byte counts, so that the listing has a budget of its own. Otherwise objects that change constantly
     // could fill every page, and the listing would never advance.
-    [this.#bytesMax, this.#stateBytes, this.#rowBytes] = [FEED_PAGE.bytes, 0, 0];
+    [this.#bytesMax, this.#stateBytes, this.#rowBytes] = [FEED_PAGE_LIMITS.bytes, 0, 0];
     return { offset, afterKey, listing: listing && this.#list(listing) };
   }
 
   wants({ kind, type, key }: Item): boolean {
     const { firstSlot, lastSlot, asRecords } = this.#request;
-    if (!this.#wantsType(type) || (kind === ItemKind.Timers && !asRecords)) return false;
-    const slot = slotOf(key);
+    if (!this.#wantsType(type) || (kind === ChangeItemKind.Timers && !asRecords)) return false;
+    const slot = hashKeyToSlot(key);
     return firstSlot <= slot && slot <= lastSlot;
   }
 
@@ -135,7 +135,9 @@ export class FeedPage {
 
   get #isFull(): boolean {
     const objects = this.#drafts.size + this.#removed.size;
-    return objects >= FEED_PAGE.objects || this.#isFullOfRows || this.#stateBytes + this.#rowBytes >= this.#bytesMax;
+    return (
+      objects >= FEED_PAGE_LIMITS.objects || this.#isFullOfRows || this.#stateBytes + this.#rowBytes >= this.#bytesMax
+    );
   }
 
   /**
@@ -144,12 +146,12 @@ export class FeedPage {
    * of those objects.
    */
   get #isFullOfRows(): boolean {
-    return this.#keys >= FEED_PAGE.keys || this.#rowBytes >= this.#bytesMax;
+    return this.#keys >= FEED_PAGE_LIMITS.keys || this.#rowBytes >= this.#bytesMax;
   }
 
   #hasSpaceFor(item: Item): boolean {
     if (!this.#isFull) return true;
-    return this.#drafts.has(objectIdOf(item)) && (item.kind === ItemKind.State || !this.#isFullOfRows);
+    return this.#drafts.has(objectIdOf(item)) && (item.kind === ChangeItemKind.State || !this.#isFullOfRows);
   }
 
   #wantsType(type: string): boolean {
@@ -163,11 +165,11 @@ export class FeedPage {
     const { kind, name, keys } = item;
     const draft = this.#draftOf(item);
     if (draft === undefined) {
-      if (kind !== ItemKind.Timers) this.#removed.set(objectIdOf(item), item);
-    } else if (kind === ItemKind.Reset) this.#reset(draft, keys);
-    else if (kind === ItemKind.Cleared) this.#clear(draft, name);
-    else if (kind === ItemKind.Staged) return this.#addPart(draft, name, afterKey);
-    else if (kind !== ItemKind.State)
+      if (kind !== ChangeItemKind.Timers) this.#removed.set(objectIdOf(item), item);
+    } else if (kind === ChangeItemKind.Reset) this.#reset(draft, keys);
+    else if (kind === ChangeItemKind.Cleared) this.#clear(draft, name);
+    else if (kind === ChangeItemKind.Staged) return this.#addPart(draft, name, afterKey);
+    else if (kind !== ChangeItemKind.State)
       return this.#addKeys(draft, name, afterKey === undefined ? keys : keys.slice(keys.indexOf(afterKey) + 1));
     return undefined;
   }
@@ -179,7 +181,11 @@ export class FeedPage {
     const types = [...this.#machine.counts().keys()].filter((type) => type >= from.type && this.#wantsType(type));
     for (const type of types.sort()) {
       // Ask for one key more than fits. If the loop then runs to its end, it has seen all objects of the type.
-      for (const key of this.#machine.keys(type, type === from.type ? from.key : undefined, FEED_PAGE.objects + 1)) {
+      for (const key of this.#machine.keys(
+        type,
+        type === from.type ? from.key : undefined,
+        FEED_PAGE_LIMITS.objects + 1,
+      )) {
         if (this.#isFull) return last;
         last = this.#addObject({ type, key });
       }
@@ -205,7 +211,7 @@ export class FeedPage {
     const known = this.#drafts.get(objectIdOf(object));
     const stored = known === undefined ? this.#machine.find(object.type, object.key) : undefined;
     if (stored === undefined) return known;
-    const state = encodeWith(stored.state, "state", EXACT);
+    const state = encodeWith(stored.state, "state", EXACT_ENCODING);
     this.#stateBytes += state.length + stored.key.length;
     const draft = { stored, state, reset: false, collections: new Map(), timers: new Map() };
     this.#drafts.set(objectIdOf(object), draft);
@@ -236,7 +242,7 @@ export class FeedPage {
     const head = collectionOf(stored, part);
     const next = (after: string | undefined): string[] => {
       if (part === TIMERS) return timerPage(this.#machine, stored, { after }).timers.map(({ name }) => name);
-      const range = { from: after === undefined ? "" : justAfter(after) };
+      const range = { from: after === undefined ? "" : successorKey(after) };
       return head === undefined ? [] : this.#machine.data.rowKeys(head.id, range, SCANNED_KEYS);
     };
     for (let keys = next(afterKey); keys.length > 0; keys = next(keys.at(-1))) yield* keys;
@@ -297,7 +303,7 @@ export class FeedPage {
     return {
       ...change,
       reset,
-      ...alarmFields(alarm && exportedTime(alarm), alarm?.provenance),
+      ...alarmFields(alarm && exportedDueTimeOf(alarm), alarm?.provenance),
       ...(expiry && { expireAt: expiry.time }),
       ...(timers.size > 0 && { timers: setAndDeleted(timers) }),
     };

@@ -9,7 +9,7 @@
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "../state/change-log.js";
 
@@ -47,8 +47,8 @@ export interface FeedSourceShard {
   readonly slots: number;
 }
 
-/** A reader's decoded position in one shard's change feed, with the fields that `checkPosition` verifies. */
-export interface Position extends FeedProgress, FeedSourceShard {
+/** A reader's decoded position in one shard's change feed, with the fields that `checkFeedPosition` verifies. */
+export interface FeedPosition extends FeedProgress, FeedSourceShard {
   readonly logId: number;
   /**
    * The offset of the log's end when the page was read. Pages carry current values, so the reader may have seen changes
@@ -62,7 +62,7 @@ export interface Position extends FeedProgress, FeedSourceShard {
 type Log = Pick<ChangeLog, "id" | "start" | "end" | "sinceMs" | "checksum" | "checksumAt">;
 
 /** Encodes a reader's position in a shard's change feed, as the bytes that its client keeps in the cursor. */
-export function encodePosition(
+export function encodeFeedPosition(
   log: Log,
   source: FeedSourceShard,
   { offset, afterKey, listing }: FeedProgress,
@@ -75,7 +75,7 @@ export function encodePosition(
 }
 
 /** Decodes a reader's position in the change log. Throws DL_ERR_INVALID_ARGUMENT. */
-export function decodePosition(bytes: Uint8Array): Position {
+export function decodeFeedPosition(bytes: Uint8Array): FeedPosition {
   const r = new ValueReader(bytes);
   try {
     const [logId, shardId, lineage, slots, offset] = [r.varint(), r.varint(), r.varint(), r.varint(), r.varint()];
@@ -85,7 +85,7 @@ export function decodePosition(bytes: Uint8Array): Position {
     r.end();
     return { logId, shardId, lineage, slots, offset, seen, checksum, afterKey, listing };
   } catch (error) {
-    throw error instanceof MalformedError ? invalid("the position in the change log cannot be read") : error;
+    throw error instanceof MalformedError ? invalidArgument("the position in the change log cannot be read") : error;
   }
 }
 
@@ -93,7 +93,11 @@ export function decodePosition(bytes: Uint8Array): Position {
  * Throws DL_ERR_CURSOR_EXPIRED if the log no longer has everything that the reader still needs, or if the reader has
  * seen changes that the shard does not have.
  */
-export function checkPosition(position: Position, log: Log, { shardId, lineage, slots }: FeedSourceShard): void {
+export function checkFeedPosition(
+  position: FeedPosition,
+  log: Log,
+  { shardId, lineage, slots }: FeedSourceShard,
+): void {
   const gap = (reason: string): OpError => new OpError("DL_ERR_CURSOR_EXPIRED", reason);
   if (position.logId !== log.id) throw gap("it belongs to another keyspace, or the change log was turned off since");
   const restored = `shard ${shardId} was restored or recovered since, or is a copy`;

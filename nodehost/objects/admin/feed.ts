@@ -1,6 +1,6 @@
 /** A shard's side of the change feed: turning its log on and off, answering pages, and waking idle readers. */
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ChangesPage, ChangesRequest } from "../../../shared/objects/changes.js";
 import {
@@ -14,12 +14,18 @@ import type { ObjectWatchOptions } from "../../../shared/objects/port.js";
 import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
-import { checkStillRuns, mayRun } from "../run/gate.js";
-import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { changeLogEntry } from "../state/change-log.js";
+import { checkMayStillRun, mayRun } from "../run/gate.js";
+import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { changeLogSizeEntry } from "../state/change-log.js";
 import type { ShardMachine } from "../state/machine.js";
-import { FEED_PAGE, FeedPage } from "./feed-page.js";
-import { checkPosition, decodePosition, encodePosition, type FeedProgress, type Position } from "./feed-position.js";
+import { FEED_PAGE_LIMITS, FeedPageBuilder } from "./feed-page.js";
+import {
+  checkFeedPosition,
+  decodeFeedPosition,
+  encodeFeedPosition,
+  type FeedPosition,
+  type FeedProgress,
+} from "./feed-position.js";
 
 type ChangeLog = NonNullable<ShardMachine["changeLog"]>;
 type ObjectName = Pick<BacklogItem, "type" | "key">;
@@ -34,7 +40,10 @@ interface Request {
  * Sets the maximum size of the change log. If `wanted` is `true` and the log is on, the current size is kept. Resolves
  * to the new size, which is 0 if the log is off.
  */
-export async function setChangeLog(wanted: number | true, { replica, application, options }: Request): Promise<number> {
+export async function setChangeLogSize(
+  wanted: number | true,
+  { replica, application, options }: Request,
+): Promise<number> {
   const present = replica.machine.changeLog?.bytesMax ?? 0;
   const bytesMax = wanted === true ? present || LIMITS.changeLogBytes : wanted;
   if (bytesMax === present) return present;
@@ -42,32 +51,39 @@ export async function setChangeLog(wanted: number | true, { replica, application
     throw new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"));
   }
   await ensureFeatureLevel(replica, options);
-  await commit(replica, changeLogEntry(bytesMax, shardTime(replica), application.random.uuid()), options.timeoutMs);
+  await commitEntry(
+    replica,
+    changeLogSizeEntry(bytesMax, shardTime(replica), application.random.uuid()),
+    options.timeoutMs,
+  );
   return bytesMax;
 }
 
 /** Answers a request for one page of the shard's change feed. */
-export async function readChanges(request: ChangesRequest, { replica }: Request): Promise<ChangesPage<EncodedChange>> {
+export async function readChangeFeedPage(
+  request: ChangesRequest,
+  { replica }: Request,
+): Promise<ChangesPage<EncodedChange>> {
   const { machine, shardId } = replica;
   const source = { shardId, lineage: replica.lineage(), slots: request.lastSlot - request.firstSlot + 1 };
   if (request.position === undefined) {
     const log = logOf(replica);
     checkTypes(machine, request.types);
     const start = { offset: log.end, afterKey: undefined, listing: { type: "", key: "" } };
-    return { changes: [], position: encodePosition(log, source, start), isAtEnd: false };
+    return { changes: [], position: encodeFeedPosition(log, source, start), isAtEnd: false };
   }
-  const from = decodePosition(request.position);
-  const page = new FeedPage(machine, request);
+  const from = decodeFeedPosition(request.position);
+  const page = new FeedPageBuilder(machine, request);
   const { scanFrom, backlog } = request;
   const inLog = positionInLog(from, scanFrom ?? backlog?.end);
-  checkPosition(inLog, logOf(replica), source);
+  checkFeedPosition(inLog, logOf(replica), source);
   if (scanFrom !== undefined) {
     const log = logOf(replica);
     // Encode the position again, although it has not advanced. The position then has the change log's current checksum,
     // so the next request notices if the scanned items belong to another history of the shard.
     return {
       changes: [],
-      position: encodePosition(log, source, from),
+      position: encodeFeedPosition(log, source, from),
       isAtEnd: false,
       scanned: scan(log, page, inLog),
     };
@@ -77,18 +93,18 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
   // too, it would fall behind under load, and the log would drop items that the reader still needs.
   if (from.listing !== undefined) await replica.nextStep?.();
   replica.checkReadable();
-  checkStillRuns("shardOperation", machine);
+  checkMayStillRun("shardOperation", machine);
   const log = logOf(replica);
-  checkPosition(inLog, log, source);
+  checkFeedPosition(inLog, log, source);
   const delivered = backlog && page.addBacklog(backlog);
   if (backlog !== undefined && delivered !== undefined) {
-    const position = encodePosition(log, source, { ...from, ...oldestUndelivered(backlog, delivered) });
+    const position = encodeFeedPosition(log, source, { ...from, ...oldestUndelivered(backlog, delivered) });
     return { changes: page.changes(), position, isAtEnd: false, delivered };
   }
   const next = page.fill(log, inLog);
   const isAtEnd = next.offset === log.end && next.listing === undefined;
   const unread = next.offset < log.end && { unread: { from: next.offset, to: log.end } };
-  return { changes: page.changes(), position: encodePosition(log, source, next), isAtEnd, ...unread };
+  return { changes: page.changes(), position: encodeFeedPosition(log, source, next), isAtEnd, ...unread };
 }
 
 /**
@@ -96,19 +112,20 @@ export async function readChanges(request: ChangesRequest, { replica }: Request)
  * log's items without their values (feed-backlog.ts), and `offset` is how far it has scanned. That reader already has
  * the items before `offset`, so it can continue even if the log has dropped them.
  */
-function positionInLog(position: Position, offset = position.offset): Position {
-  if (offset < position.offset || offset > position.seen) throw invalid("the backlog does not belong to this position");
+function positionInLog(position: FeedPosition, offset = position.offset): FeedPosition {
+  if (offset < position.offset || offset > position.seen)
+    throw invalidArgument("the backlog does not belong to this position");
   return offset === position.offset ? position : { ...position, offset, afterKey: undefined };
 }
 
-function scan(log: ChangeLog, page: FeedPage, from: FeedProgress): NonNullable<BacklogAnswer["scanned"]> {
+function scan(log: ChangeLog, page: FeedPageBuilder, from: FeedProgress): NonNullable<BacklogAnswer["scanned"]> {
   const latest = new BacklogDeduplicator();
   let { offset, afterKey } = from;
   for (const { end, kind, type, key, name, keys } of log.itemsFrom(offset)) {
     const item = { offset, kind, type, key, name, keys };
     if (page.wants(item)) latest.add(afterKey === undefined ? item : { ...item, afterKey });
     [offset, afterKey] = [end, undefined];
-    if (offset - from.offset >= FEED_PAGE.logBytes || latest.size >= FEED_PAGE.keys) break;
+    if (offset - from.offset >= FEED_PAGE_LIMITS.logBytes || latest.size >= FEED_PAGE_LIMITS.keys) break;
   }
   return { items: latest.inLogOrder(), end: offset };
 }
@@ -135,7 +152,7 @@ function oldestUndelivered(
  * gets 1.
  */
 export function watchChanges(replica: ReplicaPort, position: Uint8Array, options: ObjectWatchOptions) {
-  const { shardId, offset, checksum } = decodePosition(position);
+  const { shardId, offset, checksum } = decodeFeedPosition(position);
   return replica.watch((machine) => {
     const log = shardId === replica.shardId && mayRun("shardOperation", machine) ? machine.changeLog : undefined;
     return Uint8Array.of(Number(log?.end !== offset || log.checksum !== checksum));
@@ -152,14 +169,14 @@ function logOf({ machine, shardId }: ReplicaPort): ChangeLog {
 function checkTypes(machine: ShardMachine, types: readonly string[] = []): void {
   const unknown = types.find((type) => machine.highestVersion(type) === 0 && !machine.written.has(type));
   if (unknown === undefined) return;
-  throw invalid(
+  throw invalidArgument(
     `types of changes has ${JSON.stringify(unknown)}, expected ${[...machine.definitions.keys()].join(" or ")}`,
   );
 }
 
-function* wantedItems(log: ChangeLog, page: FeedPage, offset: number): Iterable<ObjectName> {
+function* wantedItems(log: ChangeLog, page: FeedPageBuilder, offset: number): Iterable<ObjectName> {
   for (const item of log.itemsFrom(offset)) {
-    if (item.end - offset > FEED_PAGE.logBytes) return;
+    if (item.end - offset > FEED_PAGE_LIMITS.logBytes) return;
     if (page.wants(item)) yield item;
   }
 }
@@ -173,7 +190,7 @@ function prefetch(replica: ReplicaPort, items: Iterable<ObjectName>): Promise<vo
   const reads: Promise<void>[] = [];
   let wanted = 0;
   for (const item of items) {
-    if (wanted === FEED_PAGE.objects) break;
+    if (wanted === FEED_PAGE_LIMITS.objects) break;
     wanted += 1;
     const read = objects.prefetch(item.type, item.key);
     if (read !== undefined) reads.push(read);

@@ -11,7 +11,7 @@ const EXAMPLES_MAX = 3;
 const TEXT_CHARS_MAX = 500;
 
 /** The kinds of stored items that a rehearsal (rehearsal.ts) checks against a new release. */
-export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
+export type StoredItemKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
 
 /**
  * Why a stored item has a problem. `missing`: the application's module lacks the name that the item refers to. `newer`:
@@ -33,7 +33,7 @@ export type FindingCause =
 
 /** Identifies one stored item. */
 export interface StoredItemRef {
-  readonly kind: StoredKind;
+  readonly kind: StoredItemKind;
   readonly type: string;
   /** The name of the index, collection, command or effect. It is "" for the object itself, and for an alarm. */
   readonly name: string;
@@ -47,7 +47,7 @@ export interface StoredItemRef {
  * One failure or warning for one stored item. It is found by a rehearsal, which checks stored data against a new
  * release.
  */
-export interface Problem {
+export interface StoredItemProblem {
   readonly cause: FindingCause;
   /** Set if the problem would not cause a failure on a host. */
   readonly isWarning?: true;
@@ -61,7 +61,7 @@ export interface Finding extends Pick<StoredItemRef, "kind" | "type" | "name"> {
   readonly severity: "failure" | "warning";
   readonly cause: FindingCause;
   count: number;
-  readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<Problem, "error" | "at">)[];
+  readonly examples: (Pick<StoredItemRef, "key" | "item"> & Pick<StoredItemProblem, "error" | "at">)[];
 }
 
 /**
@@ -74,7 +74,7 @@ export class Findings {
   /** The number of problems that are not listed, because the limit of findings was reached. */
   unlisted = 0;
 
-  add({ kind, type, name, key, item }: StoredItemRef, { cause, isWarning, error, at }: Problem): void {
+  add({ kind, type, name, key, item }: StoredItemRef, { cause, isWarning, error, at }: StoredItemProblem): void {
     if (isWarning) this.warnings += 1;
     else this.failures += 1;
     const id = JSON.stringify([type, kind, name, cause]);

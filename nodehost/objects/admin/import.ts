@@ -5,23 +5,23 @@
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
-import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type ImportId,
   type ImportMode,
   type ImportPageResult,
+  ImportRecordResult,
   type ImportState,
-  RecordResult,
 } from "../../../shared/objects/imports.js";
 import {
   type EncodedRecord,
   EXPORT_PAGE_LIMITS,
   type ImportPage,
-  type Operations,
+  type ShardOperationSignatures,
 } from "../../../shared/objects/operations.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
@@ -29,34 +29,40 @@ import { hasIfRevision } from "../../../shared/objects/revision.js";
 import {
   checkStateRoot,
   decodeValue,
-  EXACT,
+  EXACT_ENCODING,
   encodeValue,
   encodeWith,
   isPlain,
-  type Plain,
-  PORTABLE,
+  type PlainObject,
+  PORTABLE_ENCODING,
   supportsExactValues,
 } from "../../../shared/objects/value.js";
-import { FEATURES, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { levelNeededMessage, REQUIRED_FEATURE_LEVELS, shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Application, failure, indexVersionBlockReason, stateOf } from "../run/application.js";
+import { type Application, failedAnswer, indexesTooNewReason, stateForDefinition } from "../run/application.js";
 import { checkAlarmTime } from "../run/context.js";
-import { declarationOf } from "../run/declarations.js";
-import { checkStillRuns } from "../run/gate.js";
-import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { answerBindingOf, checkCallId, storedResult } from "../state/answers.js";
-import { countTimers, type ImportRule, importEntry, progressEntry, releaseEntry } from "../state/apply-import.js";
-import { type DataChanges, INDEX_FAILURE_MARKER, sweepEntry } from "../state/data-changes.js";
-import { type FinalFailure, replaceEntry } from "../state/given-up.js";
+import { indexDeclarationOf } from "../run/declarations.js";
+import { checkMayStillRun } from "../run/gate.js";
+import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { answerBindingOf, checkCallId, storedAnswerOrError } from "../state/answers.js";
+import {
+  countTimers,
+  type ImportRule,
+  importEntry,
+  importProgressEntry,
+  releaseTimersEntry,
+} from "../state/apply-import.js";
+import { type DataChanges, INDEX_FAILURE_MARKER, sweepRowsEntry } from "../state/data-changes.js";
+import { type FinalFailure, replaceObjectsEntry } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
-import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
+import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { StoredObject } from "../state/stored-object.js";
 import { TaskKind } from "../state/task.js";
 import { objectIdOf } from "../state/task-store.js";
 import { revisionOf } from "./revision.js";
-import { importedCollections } from "./row-transfer.js";
-import { importedAlarmProvenance, importedTimers } from "./timer-transfer.js";
+import { parseImportedCollections } from "./row-transfer.js";
+import { parseImportedAlarmProvenance, parseImportedTimers } from "./timer-transfer.js";
 
 /** No object has this revision, so an outcome with it is always rejected. */
 const NO_REVISION = Number.MAX_SAFE_INTEGER;
@@ -91,10 +97,10 @@ export async function readImportState(
 
 /** Commits the progress of an import to the shard, where `readImportState` finds it. */
 export async function recordImportProgress(
-  note: Operations["noteImport"][0],
+  note: ShardOperationSignatures["noteImport"][0],
   { replica, options }: Request,
 ): Promise<undefined> {
-  await commit(replica, progressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
+  await commitEntry(replica, importProgressEntry(rowKeyOf(note), note.progress), options.timeoutMs);
 }
 
 function rowKeyOf({ checksum, key }: ImportId): string {
@@ -105,15 +111,15 @@ function rowKeyOf({ checksum, key }: ImportId): string {
  * Releases the timers, alarms and expiries that an import has suspended. One log entry releases only a limited number
  * of timers, so this function resolves to the objects that are still suspended.
  */
-export async function releaseObjects(
-  { objects }: Operations["releaseObjects"][0],
+export async function releaseImportedTimers(
+  { objects }: ShardOperationSignatures["releaseObjects"][0],
   { replica, machine, options }: Request,
-): Promise<Operations["releaseObjects"][1]> {
-  await commit(replica, releaseEntry(objects), options.timeoutMs);
+): Promise<ShardOperationSignatures["releaseObjects"][1]> {
+  await commitEntry(replica, releaseTimersEntry(objects), options.timeoutMs);
   // Check the shard again. If it is restoring a snapshot or was split meanwhile, it has no objects, and would wrongly
   // report that all were released.
   replica.checkReadable();
-  checkStillRuns("shardOperation", machine);
+  checkMayStillRun("shardOperation", machine);
   return objects.filter((object) => machine.data.imports.held(object) !== undefined);
 }
 
@@ -121,14 +127,14 @@ export async function releaseObjects(
  * Validates a page as `importRecords` does, without writing it. Resolves to true if the page has a record with
  * `ifRevision`.
  */
-export async function checkRecords(page: ImportPage, request: Request): Promise<true | undefined> {
+export async function checkImportRecords(page: ImportPage, request: Request): Promise<true | undefined> {
   await demandLevelFor(page, request);
   for (const record of page.records) outcomeOf(request, record, page.replace);
   return page.records.some(hasIfRevision) || undefined;
 }
 
 async function demandLevelFor({ records, mode }: ImportPage, { replica, options }: Request): Promise<void> {
-  if (mode !== undefined) await ensureFeatureLevel(replica, options, FEATURES.commandsOf08);
+  if (mode !== undefined) await ensureFeatureLevel(replica, options, REQUIRED_FEATURE_LEVELS.commandsOf08);
   const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
   // Raise the shard's feature level first. A new shard may not have raised it yet, and would then store a dictionary
   // (an object without a prototype) as a plain object.
@@ -137,7 +143,7 @@ async function demandLevelFor({ records, mode }: ImportPage, { replica, options 
   if (records.some(hasIfRevision)) {
     if (!shardSupports(replica.machine.level, "ifRevision"))
       throw new OpError("DL_ERR_VERSION", levelNeededMessage("ifRevision", "ifRevision"));
-    if (records.length > 1) throw invalid("a record with ifRevision must be the only one of its page");
+    if (records.length > 1) throw invalidArgument("a record with ifRevision must be the only one of its page");
   }
 }
 
@@ -153,7 +159,7 @@ export async function importRecords(page: ImportPage, request: Request): Promise
   const result = await importPage(outcomes, rules, request, records.some(hasIfRevision));
   // Discard the rows that were uploaded ahead ("staged") for objects that the import has skipped.
   const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
-  if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
+  if (left.length > 0) await commitEntry(replica, sweepRowsEntry(left), options.timeoutMs);
   return result instanceof Uint8Array ? result : Number(result);
 }
 
@@ -189,15 +195,15 @@ async function importPage(
   const { replica, machine, call } = request;
   const { id } = call;
   if (id === undefined || outcomes.length > EXPORT_PAGE_LIMITS.records) {
-    if (rules !== undefined) return await commitWithRules(encodeEntry(0, outcomes), rules, request);
-    return outcomes.length - (await commitImport(encodeEntry(0, outcomes), request)).value;
+    if (rules !== undefined) return await commitWithRules(encodeOutcomesEntry(0, outcomes), rules, request);
+    return outcomes.length - (await commitImport(encodeOutcomesEntry(0, outcomes), request)).value;
   }
   const now = shardTime(replica);
   checkCallId(id);
   checkDeadlineNotTooFar(id, now);
   const binding = answerBindingOf(call, id, now);
   const stored = (): ObjectAnswer | undefined => {
-    const result = storedResult(machine.answers, { id, binding }, "import", now);
+    const result = storedAnswerOrError(machine.answers, { id, binding }, "import", now);
     if (result instanceof OpError) throw result;
     return result;
   };
@@ -214,8 +220,8 @@ async function importPage(
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
   if (rules !== undefined) {
-    if (hasCondition && fitting.length === 0) return Uint8Array.of(RecordResult.Skipped);
-    const results = await commitWithRules(encodeEntry(timeMs, [...outcomes, marker]), rules, request);
+    if (hasCondition && fitting.length === 0) return Uint8Array.of(ImportRecordResult.Skipped);
+    const results = await commitWithRules(encodeOutcomesEntry(timeMs, [...outcomes, marker]), rules, request);
     // If another attempt of this call was applied first, return that attempt's stored results instead of this attempt's
     // results.
     const first = stored();
@@ -227,7 +233,7 @@ async function importPage(
     // Suppose that a command changed the object first. Then only the object's outcome would be rejected, and the answer
     // in `marker` would wrongly tell a retry that the record was written.
     const result = await commitImport(
-      encodeEntry(
+      encodeOutcomesEntry(
         timeMs,
         fitting.map((outcome) => ({ ...outcome, calls })),
       ),
@@ -235,7 +241,7 @@ async function importPage(
     );
     return result.value === 0 || stored() !== undefined ? 1 : 0;
   }
-  const { data = [] } = await commitImport(encodeEntry(timeMs, [...outcomes, marker]), request);
+  const { data = [] } = await commitImport(encodeOutcomesEntry(timeMs, [...outcomes, marker]), request);
   const refused = [...data].filter((position) => position < outcomes.length).length;
   const first = refused < data.length ? stored() : undefined;
   return first === undefined ? outcomes.length - refused : decodeValue(first.value);
@@ -243,8 +249,9 @@ async function importPage(
 
 function commitImport(outcomes: Uint8Array, request: Request): Promise<Result> {
   const { replica, options } = request;
-  if (!shardSupports(replica.machine.level, "replacedEffects")) return commit(replica, outcomes, options.timeoutMs);
-  return commit(replica, replaceEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
+  if (!shardSupports(replica.machine.level, "replacedEffects"))
+    return commitEntry(replica, outcomes, options.timeoutMs);
+  return commitEntry(replica, replaceObjectsEntry(failureOfReplaced(request), outcomes), options.timeoutMs);
 }
 
 async function commitWithRules(
@@ -253,12 +260,12 @@ async function commitWithRules(
   request: Request,
 ): Promise<Uint8Array> {
   const entry = importEntry(failureOfReplaced(request), rules, outcomes);
-  return (await commit(request.replica, entry, request.options.timeoutMs)).data ?? new Uint8Array(0);
+  return (await commitEntry(request.replica, entry, request.options.timeoutMs)).data ?? new Uint8Array(0);
 }
 
 function failureOfReplaced({ replica, application }: Request): FinalFailure {
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
-  const error = application.failures.textOfTask(failure("an import has replaced its object"), timeMs);
+  const error = application.failures.textOfTask(failedAnswer("an import has replaced its object"), timeMs);
   return { timeMs, reason: "replaced", error };
 }
 
@@ -287,7 +294,7 @@ function replacedRevision(
 function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const { machine } = parts.replica;
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
-  checkKey(key);
+  checkObjectKey(key);
   const name = typeof type === "string" ? type : describeWithoutContent(type);
   const definition = machine.definitions.get(name);
   const what = `${name} ${JSON.stringify(key)}`;
@@ -297,13 +304,13 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   }
   const { version = definition.version } = rest;
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
-    throw invalid(
+    throw invalidArgument(
       `${what} has version ${describeWithoutContent(version)}, expected 1 to ${definition.version}, which the hosts have`,
     );
   }
   const given = rest["exact"] ?? state;
   const value = checkStateRoot(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const encoding = supportsExactValues(machine.level) ? EXACT : PORTABLE;
+  const encoding = supportsExactValues(machine.level) ? EXACT_ENCODING : PORTABLE_ENCODING;
   const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
@@ -316,7 +323,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
   const alarmMs = checkAlarmTime(wakeAt, definition);
   const stored = new StoredObject({ type: definition.name, key, revision, version, size: 0 }, value);
   const imported = { definition, level: machine.level, version };
-  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
+  const taskChanges = rest["timers"] === undefined ? undefined : parseImportedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest);
   return {
     type: definition.name,
@@ -329,7 +336,7 @@ function outcomeOf(parts: Request, record: unknown, replace: boolean): Outcome {
     data,
     taskChanges,
     alarmMs,
-    alarmProvenance: alarmMs === null ? undefined : importedAlarmProvenance(imported, rest, alarmMs),
+    alarmProvenance: alarmMs === null ? undefined : parseImportedAlarmProvenance(imported, rest, alarmMs),
     ...whole,
   };
 }
@@ -344,22 +351,22 @@ function dataOf(
   { replica: { machine }, application }: Request,
   definition: ObjectDefinition,
   stored: StoredObject,
-  record: Plain,
+  record: PlainObject,
 ): DataChanges | undefined {
   if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
-  const refusal = indexVersionBlockReason(machine, definition);
+  const refusal = indexesTooNewReason(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = importedCollections(definition, machine.level, record["collections"]);
+  const collections = parseImportedCollections(definition, machine.level, record["collections"]);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
-  const declaration = declarationOf(definition, machine.level);
-  const state = () => stateOf(stored, definition, machine.level);
+  const declaration = indexDeclarationOf(definition, machine.level);
+  const state = () => stateForDefinition(stored, definition, machine.level);
   const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
   const reason = values.find((value) => value.startsWith(INDEX_FAILURE_MARKER))?.slice(INDEX_FAILURE_MARKER.length);
   if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
-    throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
+    throw invalidArgument(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
   }
   return { isReset: true, collections, indexed: { ...declaration, values } };
 }
@@ -368,8 +375,8 @@ function dataOf(
  * Adds further timers to an object. The import has already written the object, together with its first page of timers.
  * Without `key`, this only validates the timers.
  */
-export async function setTimers(
-  { type, key, timers, missingPages }: Operations["setTimers"][0],
+export async function importTimerPage(
+  { type, key, timers, missingPages }: ShardOperationSignatures["setTimers"][0],
   request: Request,
 ): Promise<undefined> {
   const { replica, machine, options } = request;
@@ -379,21 +386,21 @@ export async function setTimers(
     throw invalidArgumentWithReason("unknownRecordType", STABLE_ERROR_PHRASES.unknownRecordType(type) + known);
   }
   const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
-  const taskChanges = importedTimers({ definition, level: machine.level, version }, timers);
+  const taskChanges = parseImportedTimers({ definition, level: machine.level, version }, timers);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const revision = machine.find(definition.name, key)?.revision ?? 0;
     const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
-    const entry = encodeEntry(0, [outcome]);
+    const entry = encodeOutcomesEntry(0, [outcome]);
     if (missingPages === undefined) {
-      if ((await commit(replica, entry, options.timeoutMs)).value === 0) return;
+      if ((await commitEntry(replica, entry, options.timeoutMs)).value === 0) return;
     } else {
       replica.checkReadable();
-      checkStillRuns("objectOperation", machine);
+      checkMayStillRun("objectOperation", machine);
       if (machine.data.imports.held(outcome)?.missingPages !== missingPages + 1) return;
       const [result] = await commitWithRules(entry, [{ missingPages }], request);
-      if (result === RecordResult.Written) return;
+      if (result === ImportRecordResult.Written) return;
     }
   }
   const what = `${definition.name} ${JSON.stringify(key)}`;

@@ -3,19 +3,26 @@ import {
   type EncodedFailure,
   type EncodedInspection,
   EXPORT_PAGE_LIMITS,
-  type FailingPage,
+  type FailingTasksPage,
   type ObjectShardStatus,
-  type Operations,
+  type ShardOperationSignatures,
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
-import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
 import { failureOfGivenUp, readTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { GivenUpEffect } from "../state/given-up.js";
 import { effectNameOfTask, isEffectOrResult, TaskKind } from "../state/task.js";
-import { awaitsVersion, isMessage, isStopped, NEVER_MS, qualifiedMethodName, type Task } from "../state/task-store.js";
+import {
+  awaitsVersion,
+  isMessage,
+  isStopped,
+  qualifiedMethodName,
+  STOPPED_TASK_DUE_MS,
+  type Task,
+} from "../state/task-store.js";
 import { matchesTaskName, selectGivenUpEffects } from "./task-repair.js";
-import { exportedTime, timerPage } from "./timer-transfer.js";
+import { exportedDueTimeOf, timerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
@@ -25,7 +32,10 @@ type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind
 const TASKS_MAX = 100;
 
 /** Returns an object's stored state, without migrating it, and its pending tasks. */
-export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["inspect"][0]): EncodedInspection {
+export function inspectStoredObject(
+  shard: Shard,
+  { type, key, withGivenUp }: ShardOperationSignatures["inspect"][0],
+): EncodedInspection {
   const { machine, shardId } = shard;
   const stored = machine.find(type, key);
   const alarm = machine.tasks.alarmOf(type, key);
@@ -38,7 +48,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
     else if (isMessage(task)) waiting.push(task);
     if (isEffectOrResult(task)) effects.push(task);
   }
-  const state = stored && encodeWith(stored.state, "state", EXACT);
+  const state = stored && encodeWith(stored.state, "state", EXACT_ENCODING);
   const { timers, hasMore } = timerPage(machine, stored, { limit: TASKS_MAX });
   const heads = stored?.refs?.collections ?? [];
   const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
@@ -49,7 +59,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
       collections: Object.fromEntries(heads.map(({ name, size, last }) => [name, { size, last }])),
     }),
     ...(Object.keys(indexes).length > 0 && { indexes }),
-    ...(alarm && !isStopped(alarm) && { wakeAt: exportedTime(alarm) }),
+    ...(alarm && !isStopped(alarm) && { wakeAt: exportedDueTimeOf(alarm) }),
     ...(timers.length > 0 && { timers }),
     ...(hasMore && { hasMoreTimers: true }),
     ...(effects.length > 0 && { effects: pageOf(effects).map(openEffectOf), effectCount: effects.length }),
@@ -62,7 +72,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
 }
 
 /** Lists failing tasks round-robin by method, so that a method with many failures does not hide the others. */
-export function failingPage(shard: Shard, { type, key, name }: TaskSelection): FailingPage {
+export function listFailingTasks(shard: Shard, { type, key, name }: TaskSelection): FailingTasksPage {
   const ranked: { readonly rank: number; readonly task: Task }[] = [];
   let count = 0;
   for (const method of shard.machine.tasks.failing.values()) {
@@ -86,17 +96,25 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
  * Lists the effects that were given up (state/given-up.ts), for `status`. It omits their details, because a caller
  * needs only the role `operate` to read the status.
  */
-export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
+export function givenUpEffectsStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, {});
   const givenUp = inTurn(all)
     .slice(0, TASKS_MAX)
     .map(({ type, key, name, attempts: failures, error, reason }) => {
-      return { type, key, name, failures, error: readTaskError(error).error, dueMs: NEVER_MS, givenUp: reason };
+      return {
+        type,
+        key,
+        name,
+        failures,
+        error: readTaskError(error).error,
+        dueMs: STOPPED_TASK_DUE_MS,
+        givenUp: reason,
+      };
     });
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
 }
 
-function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingPage, "givenUp" | "givenUpCount"> {
+function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingTasksPage, "givenUp" | "givenUpCount"> {
   const all = selectGivenUpEffects(shard, selection);
   const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUp(shard.shardId, effect));
   return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };

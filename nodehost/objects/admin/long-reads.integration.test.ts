@@ -1,7 +1,7 @@
 /** A page of an export and the hash of a shard are read in steps, between which commands run. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SILENCE_MS } from "../../../shared/client/hosts/timing.js";
+import { HOST_SILENCE_TIMEOUT_MS } from "../../../shared/client/hosts/timing.js";
 import { pause } from "../../../shared/env/env.js";
 import { HASH_IN_STEPS } from "../../../shared/scheduling/sliced.js";
 import { SplitShards } from "../../../test/kit/split-shards.js";
@@ -52,7 +52,7 @@ test("a busy host answers each page within an attempt of the client, and the pag
       const beganMs = shards.env.now();
       const page = await shards.world.until(shards.ask(1, "export", { type: "note", after: exported.at(-1) }));
       const tookMs = shards.env.now() - beganMs;
-      assert.ok(tookMs < SILENCE_MS, `${page.length} records took ${tookMs} ms`);
+      assert.ok(tookMs < HOST_SILENCE_TIMEOUT_MS, `${page.length} records took ${tookMs} ms`);
       if (page.length === 0) break;
       exported.push(...page.map(({ key }) => key));
     }

@@ -9,16 +9,16 @@
 import { createContext, Script } from "node:vm";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { decodeNumber, decodeRowKey, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { decodeRowKey, decodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { INDEX_SETS_PREFIX, readIndexSet } from "../state/index-sets.js";
 import { readSentFrame } from "../state/outbox.js";
 import { readRow } from "../state/snapshot.js";
 import { baseVersionOf, readObject, type StoredObject } from "../state/stored-object.js";
 import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import { readTask } from "../state/task-store.js";
-import { readTimer, TIMERS } from "../state/timer-rows.js";
+import { readTimer, TIMER_ROW_PREFIX } from "../state/timer-rows.js";
 import { readSnapshotSections } from "./backup.js";
-import { DataChecks, type StoredCollectionRef } from "./data-checks.js";
+import { type StoredCollectionRef, StoredDataChecker } from "./data-checks.js";
 import type { Finding } from "./findings.js";
 
 /** The memory budget of one pass over a snapshot for remembering owners: the objects that own rows and timers. */
@@ -35,8 +35,8 @@ const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
 /** The result of a `Rehearsal`: how many stored items were checked against the new code, and what was found. */
 export interface RehearsalReport {
   /** `work` counts alarms, timers, messages, replies, effects and their results. */
-  readonly checked: Readonly<DataChecks["checked"]>;
-  readonly migrated: Readonly<DataChecks["migrated"]>;
+  readonly checked: Readonly<StoredDataChecker["checked"]>;
+  readonly migrated: Readonly<StoredDataChecker["migrated"]>;
   readonly failures: number;
   readonly warnings: number;
   /** False if the rehearsal ended because a function hung. */
@@ -93,7 +93,7 @@ class Owners {
 
 /** Checks the stored data in the snapshots of object shards against the code of a new release, without a host. */
 export class Rehearsal {
-  readonly #checks: DataChecks;
+  readonly #checks: StoredDataChecker;
   readonly #options: RehearsalOptions;
   readonly #hasIndexes: boolean;
   readonly #guard = { script: new Script("slice()"), context: createContext({}) };
@@ -102,7 +102,7 @@ export class Rehearsal {
   #hangs = false;
 
   constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: RehearsalOptions) {
-    this.#checks = new DataChecks(definitions, options.now);
+    this.#checks = new StoredDataChecker(definitions, options.now);
     this.#hasIndexes = [...definitions.values()].some(({ indexes }) => indexes !== undefined);
     this.#options = options;
   }
@@ -167,10 +167,10 @@ export class Rehearsal {
    * cleared collection that wait to be removed.
    */
   #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
-    const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;
+    const owner = prefix === "rows" ? owners.collections.get(decodeSortableNumber(key, 0)) : undefined;
     if (owner !== undefined) {
-      this.#waiting.push(() => this.#checks.row(owner, decodeRowKey(key.slice(NUMBER_CHARS)), value));
-    } else if (prefix === TIMERS && owners.incarnations.has(decodeNumber(key, 0))) {
+      this.#waiting.push(() => this.#checks.row(owner, decodeRowKey(key.slice(SORTABLE_NUMBER_CHARS)), value));
+    } else if (prefix === TIMER_ROW_PREFIX && owners.incarnations.has(decodeSortableNumber(key, 0))) {
       const timer = readTimer(key, value);
       const kind = timer.label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
       this.#waiting.push(() => this.#checks.task({ ...NOT_STORED, ...timer, kind }));

@@ -1,7 +1,7 @@
 /** Computes the revision that an export gives an object. An import compares `ifRevision` with this revision. */
 import { crc32 } from "node:zlib";
 import { revisionText } from "../../../shared/objects/revision.js";
-import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { countTimers } from "../state/apply-import.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -19,7 +19,7 @@ export function revisionOf(
   machine: ShardMachine,
   lineage: number,
   stored: StoredObject,
-  state = encodeWith(stored.state, "state", EXACT),
+  state = encodeWith(stored.state, "state", EXACT_ENCODING),
 ): string {
   const collections = stored.refs?.collections.map(({ name, size, last }) => [name, size, last]);
   const page = timerPage(machine, stored, {});

@@ -6,7 +6,7 @@
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
 import { isValidDefinitionPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
@@ -15,25 +15,25 @@ import {
   type EncodedCollection,
   type EncodedRow,
   EXPORT_PAGE_LIMITS,
-  type Operations,
+  type ShardOperationSignatures,
   sizeOfRow,
 } from "../../../shared/objects/operations.js";
-import { decodeRowKey, describeWithoutContent, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
-import { checkStorableAtLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { decodeRowKey, describeWithoutContent, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
+import { checkStorableAtLevel, decodeValue, isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
-import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { type CollectionChange, type RowChange, stageRowsEntry } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import {
   baseVersionOf,
   bytesOfRow,
-  type CollectionHead,
+  type CollectionMetadata,
   collectionOf,
   latin1Of,
   type StoredObject,
   valueOfRow,
   versionOfRow,
-  withVersion,
+  withRowVersion,
 } from "../state/stored-object.js";
 
 /**
@@ -67,11 +67,11 @@ export function collectionSizesOf(stored: StoredObject | undefined): CollectionS
 /** Returns one page of a collection's rows for an export, beginning after the key `after`. */
 export function exportedRows(
   machine: ShardMachine,
-  { type, key, collection, after, version }: Operations["rows"][0],
+  { type, key, collection, after, version }: ShardOperationSignatures["rows"][0],
 ): EncodedRow[] {
   const stored = machine.find(type, key);
   const head = collectionOf(stored, collection);
-  const from = after === undefined ? "" : justAfter(encodeRowKey(after, "after"));
+  const from = after === undefined ? "" : successorKey(encodeRowKey(after, "after"));
   return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head, { from, version });
 }
 
@@ -82,7 +82,7 @@ export function exportedRows(
 function pageOfRows(
   { data, definitions }: ShardMachine,
   stored: StoredObject,
-  { name, id }: Pick<CollectionHead, "name" | "id">,
+  { name, id }: Pick<CollectionMetadata, "name" | "id">,
   { from, version }: { readonly from: string; readonly version: number | undefined },
 ): EncodedRow[] {
   const migrates = definitions.get(stored.type)?.collections?.[name]?.migrate !== undefined;
@@ -110,7 +110,7 @@ function pageOfRows(
  */
 export async function stageRows(
   replica: ReplicaPort,
-  fields: Plain,
+  fields: PlainObject,
   timeoutMs: number | undefined,
 ): Promise<true | undefined> {
   const { definitions } = replica.machine;
@@ -131,17 +131,17 @@ export async function stageRows(
   // This time may be used even before the host has synchronized its clock with the masters, because the cleanup of
   // abandoned rows measures their age with the same clock.
   const timeMs = shardTime(replica);
-  await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
+  await commitEntry(replica, stageRowsEntry({ timeMs, id, part, rows }), timeoutMs);
   return undefined;
 }
 
 /** Validates the collections of an imported record, and converts them to changes that replace the stored rows. */
-export function importedCollections(
+export function parseImportedCollections(
   definition: ObjectDefinition,
   level: number,
   collections: unknown = [],
 ): CollectionChange[] {
-  if (!Array.isArray(collections)) throw invalid(`the collections of ${definition.name} must be an array`);
+  if (!Array.isArray(collections)) throw invalidArgument(`the collections of ${definition.name} must be an array`);
   return collections.map((collection) => {
     const { name: given, last, rows, staged, isRetired } = isPlain(collection) ? collection : {};
     const name = checkedName(definition, given, isRetired);
@@ -159,7 +159,7 @@ export function importedCollections(
 
 function stagedId(id: unknown): string {
   if (typeof id === "string") return id;
-  throw invalid(`the id of staged rows is ${describeWithoutContent(id)}, expected a string`);
+  throw invalidArgument(`the id of staged rows is ${describeWithoutContent(id)}, expected a string`);
 }
 
 /**
@@ -168,10 +168,10 @@ function stagedId(id: unknown): string {
  */
 function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
   if (typeof name !== "string")
-    throw invalid(`the name of a collection of ${type} is ${describeWithoutContent(name)}, expected a string`);
+    throw invalidArgument(`the name of a collection of ${type} is ${describeWithoutContent(name)}, expected a string`);
   if (Object.hasOwn(collections, name) || (isRetired === true && isValidDefinitionPartName(name))) return name;
   const names = Object.keys(collections).join(" or ") || "none";
-  throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
+  throw invalidArgument(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }
 
 function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string, level: number): number {
@@ -179,20 +179,21 @@ function checkedVersion({ version: highest }: ObjectDefinition, version: unknown
     throw new OpError("DL_ERR_VERSION", levelNeededMessage(`a row of ${name} with a version`, "rowVersions"));
   }
   if (typeof version === "number" && Number.isInteger(version) && version >= 1 && version <= highest) return version;
-  throw invalid(
+  throw invalidArgument(
     `a row of ${name} has version ${describeWithoutContent(version)}, expected 1 to ${highest}, which the hosts have`,
   );
 }
 
 function changesOf(definition: ObjectDefinition, rows: unknown, name: string, level: number): RowChange[] {
-  if (!Array.isArray(rows)) throw invalid(`the rows of ${name} must be an array`);
+  if (!Array.isArray(rows)) throw invalidArgument(`the rows of ${name} must be an array`);
   return rows.map((row) => {
     const [key, value, version] = Array.isArray(row) ? row : [];
     if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
-      throw invalid(`a row of ${name} has no value`);
+      throw invalidArgument(`a row of ${name} has no value`);
     checkStorableAtLevel(value, `a row of ${name}`, level);
     const text = latin1Of(value);
-    const stored = version === undefined ? text : withVersion(text, checkedVersion(definition, version, name, level));
+    const stored =
+      version === undefined ? text : withRowVersion(text, checkedVersion(definition, version, name, level));
     if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), stored];
     const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
     throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);

@@ -1,5 +1,5 @@
 /**
- * The handlers of the operations on a whole object shard, such as an export. `OPERATIONS`
+ * The handlers of the operations on a whole object shard, such as an export. `SHARD_OPERATIONS`
  * (shared/objects/operations.ts) has, for each operation, the role that the caller needs, the required feature level
  * and the parser of its argument. Every replica serves these operations.
  */
@@ -15,24 +15,24 @@ import {
   type ExportPageRequest,
   type FailingTask,
   type ObjectShardStatus,
-  OPERATIONS,
-  type OperationName,
-  type OperationSpec,
-  type Operations,
   REPLY_COUNT_KEY,
+  SHARD_OPERATIONS,
+  type ShardOperationName,
+  type ShardOperationSignatures,
+  type ShardOperationSpec,
   sizeOfRowsAndTimers,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { EXACT, encodeValue, encodeWith } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeValue, encodeWith } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { Application } from "../run/application.js";
 import { versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
-import { checkStillRuns, type GatedActivity, mayRun } from "../run/gate.js";
-import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { type ActivityKind, checkMayStillRun, mayRun } from "../run/gate.js";
+import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { countAwaitedReplies } from "../state/apply-import.js";
-import { holdEntry } from "../state/entry.js";
+import { backupHoldEntry } from "../state/entry.js";
 import { type BackupHold, BackupHoldState } from "../state/holds.js";
 import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -43,21 +43,21 @@ import type { ExpiryWaits } from "../tasks/expiry-waits.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { handleInheritedAttempts } from "../tasks/inherited-attempts.js";
 import { aheadMs, CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
-import { readChanges, setChangeLog } from "./feed.js";
+import { readChangeFeedPage, setChangeLogSize } from "./feed.js";
 import {
-  checkRecords,
+  checkImportRecords,
   importRecords,
+  importTimerPage,
   readImportState,
   recordImportProgress,
-  releaseObjects,
-  setTimers,
+  releaseImportedTimers,
 } from "./import.js";
-import { failingPage, givenUpStatus, inspect } from "./inspection.js";
+import { givenUpEffectsStatus, inspectStoredObject, listFailingTasks } from "./inspection.js";
 import { revisionOf } from "./revision.js";
 import { collectionSizesOf, exportedCollections, exportedRows, stageRows } from "./row-transfer.js";
-import { freeze, retire, thaw } from "./split-requests.js";
+import { freezeForSplit, retireSplitParent, unfreezeShard } from "./split-requests.js";
 import { repairTasks } from "./task-repair.js";
-import { alarmFields, exportedTime, timerPage } from "./timer-transfer.js";
+import { alarmFields, exportedDueTimeOf, timerPage } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
 export interface OperationReplicaDeps {
@@ -68,16 +68,24 @@ export interface OperationReplicaDeps {
   readonly expiry: Pick<ExpiryWaits, "serve">;
   /** The operations that run application code, as calls of objects do. */
   readonly reads: {
-    find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-    follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-    exists(object: Operations["exists"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+    find(request: ShardOperationSignatures["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+    follow(
+      request: ShardOperationSignatures["follow"][0],
+      call: ObjectCall,
+      options: CallOptions,
+    ): Promise<ObjectAnswer>;
+    exists(
+      object: ShardOperationSignatures["exists"][0],
+      call: ObjectCall,
+      options: CallOptions,
+    ): Promise<ObjectAnswer>;
   };
 }
 
 /** The parts of a host that are used by operations that need no replica. */
 export interface OperationHostDeps {
   readonly application: Application;
-  methodsOf(app: string): Operations["methods"][1];
+  methodsOf(app: string): ShardOperationSignatures["methods"][1];
 }
 
 /** One call of an operation on a replica. */
@@ -103,7 +111,7 @@ type Action<Argument, Result> =
  * How an operation is handled. `work` names the operation's row in the table of run/gate.ts, which says when it may
  * run. With `isBackground`, the operation first waits for a background time slice.
  */
-type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBackground?: true } & Action<
+type Handler<Argument, Result> = { readonly work: ActivityKind; readonly isBackground?: true } & Action<
   Argument,
   Result
 >;
@@ -113,12 +121,14 @@ type Handler<Argument, Result> = { readonly work: GatedActivity; readonly isBack
  * service, because only that service knows the caller. `inside` only wraps an effect's call to an object, which
  * calls/calls.ts handles.
  */
-type Handled = Exclude<OperationName, "caller" | "inside">;
+type Handled = Exclude<ShardOperationName, "caller" | "inside">;
 
 const FAILING_MAX = 100;
 const PREFETCHED_OBJECTS = 64;
 
-const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
+const HANDLERS: {
+  readonly [Name in Handled]: Handler<ShardOperationSignatures[Name][0], ShardOperationSignatures[Name][1]>;
+} = {
   failedCalls: { work: "control", onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
   methods: { work: "control", onHost: ({ app }, host) => host.methodsOf(app) },
   find: { work: "find", answer: (request, { reads, call, options }) => reads.find(request, call, options) },
@@ -135,7 +145,11 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     run(_, { replica, delays }) {
       const ahead = aheadMs(replica);
       const first = [...delays()].slice(0, FAILING_MAX);
-      return { ...statusOf(replica), delays: first, ...(ahead > CLOCK_AHEAD_WARNING_MS && { aheadMs: ahead }) };
+      return {
+        ...objectShardStatusOf(replica),
+        delays: first,
+        ...(ahead > CLOCK_AHEAD_WARNING_MS && { aheadMs: ahead }),
+      };
     },
   },
   keys: {
@@ -149,8 +163,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
       return { page: keys.filter((key) => (machine.find(type, key)?.version ?? 0) > highest), next: keys.at(-1) };
     },
   },
-  inspect: { work: "objectOperation", run: (object, { replica }) => inspect(replica, object) },
-  failing: { work: "objectOperation", run: (selection, { replica }) => failingPage(replica, selection) },
+  inspect: { work: "objectOperation", run: (object, { replica }) => inspectStoredObject(replica, object) },
+  failing: { work: "objectOperation", run: (selection, { replica }) => listFailingTasks(replica, selection) },
   amend: {
     work: "objectOperation",
     run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs),
@@ -163,14 +177,14 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
       timerPage(machine, machine.find(type, key), { after, withStamps }),
   },
   import: { work: "shardOperation", run: importRecords },
-  checkImport: { work: "shardOperation", run: checkRecords },
+  checkImport: { work: "shardOperation", run: checkImportRecords },
   importState: { work: "shardOperation", run: readImportState },
   noteImport: { work: "shardOperation", run: recordImportProgress },
   heldObjects: {
     work: "shardOperation",
     run: ({ after }, { machine }) => machine.data.imports.listHeld(after, EXPORT_PAGE_LIMITS.records),
   },
-  releaseObjects: { work: "shardOperation", run: releaseObjects },
+  releaseObjects: { work: "shardOperation", run: releaseImportedTimers },
   sizes: {
     work: "shardOperation",
     run: ({ objects, withEffects, withReplies }, { machine }) =>
@@ -182,9 +196,9 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
       }),
   },
   stage: { work: "shardOperation", run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
-  setTimers: { work: "objectOperation", run: setTimers },
-  changeLog: { work: "shardOperation", run: setChangeLog },
-  changes: { work: "shardOperation", run: readChanges },
+  setTimers: { work: "objectOperation", run: importTimerPage },
+  changeLog: { work: "shardOperation", run: setChangeLogSize },
+  changes: { work: "shardOperation", run: readChangeFeedPage },
   hold: { work: "control", run: (hold, request) => commitHold(hold, BackupHoldState.Active, request) },
   release: {
     work: "control",
@@ -195,27 +209,27 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   },
   resume: {
     work: "shardOperation",
-    run: async (_, { replica, options }) => void (await commit(replica, resumeEntry(), options.timeoutMs)),
+    run: async (_, { replica, options }) => void (await commitEntry(replica, resumeEntry(), options.timeoutMs)),
   },
-  freeze: { work: "control", run: freeze },
-  thaw: { work: "control", run: thaw },
-  retire: { work: "control", run: retire },
+  freeze: { work: "control", run: freezeForSplit },
+  thaw: { work: "control", run: unfreezeShard },
+  retire: { work: "control", run: retireSplitParent },
 };
 
 /**
- * Returns the parser and handler of an operation. The cast is safe, because the types of `HANDLERS` and `OPERATIONS`
- * ensure that each parser matches its handler.
+ * Returns the parser and handler of an operation. The cast is safe, because the types of `HANDLERS` and
+ * `SHARD_OPERATIONS` ensure that each parser matches its handler.
  */
-function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, unknown> } | undefined {
+function lookUp(name: string): { spec: ShardOperationSpec; handler: Handler<unknown, unknown> } | undefined {
   if (!Object.hasOwn(HANDLERS, name)) return undefined;
-  return { spec: OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
+  return { spec: SHARD_OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
 }
 
 /**
  * Returns an operation's row in the table of run/gate.ts. An unknown operation never waits, so that its sender gets the
  * error immediately.
  */
-export function activityOfOperation(name: string): GatedActivity {
+export function activityOfOperation(name: string): ActivityKind {
   return lookUp(name)?.handler.work ?? "control";
 }
 
@@ -223,14 +237,14 @@ export function activityOfOperation(name: string): GatedActivity {
  * Runs an operation that is addressed to the host itself, not to a replica, and returns the answer. Returns undefined
  * for all other operations.
  */
-export function runOnHost(host: OperationHostDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
+export function runHostOperation(host: OperationHostDeps, { name, args }: ObjectCall): ObjectAnswer | undefined {
   const found = lookUp(name);
   if (found === undefined || !("onHost" in found.handler)) return undefined;
   return { value: encodeValue(found.handler.onHost(found.spec.parse(args), host), name), index: 0 };
 }
 
 /** Runs a built-in operation, such as a page of an export, on a replica of an object shard. */
-export async function runOperation(
+export async function runShardOperation(
   parts: OperationReplicaDeps,
   call: ObjectCall,
   options: CallOptions,
@@ -250,7 +264,7 @@ export async function runOperation(
   if (handler.isBackground) await replica.nextStep?.();
   replica.checkReadable();
   if (spec.level !== undefined) await ensureFeatureLevel(replica, options, spec.level);
-  checkStillRuns(handler.work, replica.machine);
+  checkMayStillRun(handler.work, replica.machine);
   return answerOf(await handler.run(argument, request), request);
 }
 
@@ -270,11 +284,15 @@ function keysOf(machine: ShardMachine, type: string, after: string | undefined, 
 }
 
 async function commitHold(
-  { id, forMs }: Operations["hold"][0],
+  { id, forMs }: ShardOperationSignatures["hold"][0],
   state: BackupHold["state"],
   { replica, options }: Request,
 ): Promise<undefined> {
-  await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), options.timeoutMs);
+  await commitEntry(
+    replica,
+    backupHoldEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }),
+    options.timeoutMs,
+  );
 }
 
 function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes" | "newer"> {
@@ -288,7 +306,7 @@ function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "
 }
 
 /** Returns the status of an object shard for operators: its counts of objects and tasks, and its failing tasks. */
-export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
+export function objectShardStatusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
   const { shardId, machine } = shard;
   const { tasks, outbox, announced, written, changeLog: log } = machine;
   const timers = machine.data.timers.count + tasks.timers;
@@ -317,7 +335,7 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ),
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),
-    ...givenUpStatus(shard),
+    ...givenUpEffectsStatus(shard),
   };
 }
 
@@ -380,7 +398,8 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
     const stored = machine.find(type, key);
     if (stored === undefined) continue;
     const alarm = machine.tasks.alarmOf(type, key);
-    const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
+    const state =
+      exact === true ? encodeWith(stored.state, "state", EXACT_ENCODING) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored, withStamps);
     const { timers, hasMore } = timerPage(machine, stored, { withStamps });
     if (collections.length + timers.length > 0 && exact !== true) {
@@ -388,7 +407,7 @@ async function pageOf(page: ExportPageRequest, { machine, replica }: Request): P
       throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
     }
     const more = {
-      ...alarmFields(alarm && exportedTime(alarm), withStamps ? alarm?.provenance : undefined),
+      ...alarmFields(alarm && exportedDueTimeOf(alarm), withStamps ? alarm?.provenance : undefined),
       ...(collections.length > 0 && { collections }),
     };
     const record = {

@@ -9,10 +9,10 @@ import { SPLIT_PHASES } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { AttachedObjects, HostCalls } from "../../api/host-calls.js";
-import { commit, type ReplicaPort } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import { ShardMachine } from "../state/machine.js";
 import { isPaused } from "../state/shard-state.js";
-import { freezeEntry, isRetired, isSealedBy, retireEntry, thawEntry } from "../state/split.js";
+import { encodeFreezeEntry, encodeRetireEntry, encodeThawEntry, isRetired, isSealedBy } from "../state/split.js";
 import { deriveChildSnapshot } from "./split.js";
 
 interface Request {
@@ -24,12 +24,15 @@ interface Request {
  * Freezes the shard for a split, so that its calls wait. On a full disk the log entry that freezes the shard is
  * refused, because there would be no space for the two child shards.
  */
-export async function freeze({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<FreezeResult> {
+export async function freezeForSplit(
+  { splitId }: SplitStepRequest,
+  { replica, options }: Request,
+): Promise<FreezeResult> {
   const { machine, shardId } = replica;
   if (splitId > machine.split.splitId) {
     if (isRetired(machine)) throw refusal(`shard ${shardId} was split already`);
     if (isPaused(machine)) throw refusal(`shard ${shardId} is a paused copy: resume its keyspace before a split`);
-    await commit(replica, freezeEntry(splitId, shardId), options.timeoutMs);
+    await commitEntry(replica, encodeFreezeEntry(splitId, shardId), options.timeoutMs);
   }
   return { sealedIndex: machine.split.splitId === splitId ? machine.split.sealedIndex : 0 };
 }
@@ -38,22 +41,22 @@ export async function freeze({ splitId }: SplitStepRequest, { replica, options }
  * Ends the freeze of a split, so that the shard serves calls. Does nothing if the shard is retired or knows a later
  * split.
  */
-export async function thaw({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
+export async function unfreezeShard({ splitId }: SplitStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine } = replica;
   const known = machine.split.splitId;
   if (isRetired(machine) || splitId < known || (splitId === known && !machine.isFrozen)) return;
-  await commit(replica, thawEntry(splitId), options.timeoutMs);
+  await commitEntry(replica, encodeThawEntry(splitId), options.timeoutMs);
 }
 
 /**
  * Retires the parent shard of a split, so that its children take over. Resolves only if the shard is retired under this
  * split id, because the masters end the split when this request succeeds.
  */
-export async function retire(step: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
+export async function retireSplitParent(step: RetireStepRequest, { replica, options }: Request): Promise<undefined> {
   const { machine, shardId } = replica;
   const { splitId, children } = step;
   if (children.some((child) => child.shardId === shardId)) throw refusal(`shard ${shardId} cannot be its own child`);
-  if (isSealedBy(machine.split, splitId)) await commit(replica, retireEntry(step), options.timeoutMs);
+  if (isSealedBy(machine.split, splitId)) await commitEntry(replica, encodeRetireEntry(step), options.timeoutMs);
   if (!isRetired(machine) || machine.split.splitId !== splitId)
     throw refusal(`shard ${shardId} is not sealed for split ${splitId}, so it keeps its objects`);
 }

@@ -4,10 +4,10 @@ import { statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { SLOTS, slotOf, slotOfRange } from "../../../shared/codec/slots.js";
+import { hashKeyBytesToSlot, hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
-import { decodeIndexValue, encodeNumber, readNumber } from "../../../shared/objects/order.js";
-import { SPLIT_LOAD } from "../../../shared/objects/port.js";
+import { decodeIndexValue, encodeSortableNumber, readSortableNumber } from "../../../shared/objects/order.js";
+import { SPLIT_LOAD_METHOD } from "../../../shared/objects/port.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { ESTIMATE_BYTES } from "../../../shared/types/storage.js";
 import { childOf, SplitShards, streamOf } from "../../../test/kit/split-shards.js";
@@ -15,18 +15,24 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { collection, defineObject, encodeValue, type ObjectDefinition } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
-import { deliveredEntry, levelEntry, messagesEntry, rewindEntry, versionsEntry } from "../state/entry.js";
+import {
+  deliveredEntry,
+  featureLevelEntry,
+  messagesEntry,
+  rewindReceivedNumberEntry,
+  versionsEntry,
+} from "../state/entry.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
-import { encodeEntry } from "../state/outcome.js";
-import { freezeEntry, retireEntry } from "../state/split.js";
+import { encodeOutcomesEntry } from "../state/outcome.js";
+import { encodeFreezeEntry, encodeRetireEntry } from "../state/split.js";
 import { plainMessage } from "../state/task.js";
-import { SlotCache } from "../table/slot-cache.js";
+import { TableCache } from "../table/slot-cache.js";
 
 const NEVER = new AbortController().signal;
 const KEYS = [...Array.from({ length: 16 }, (_, at) => `key ${at * at}`), "schlüssel", "鍵", "🔑"];
 const CHILDREN = [2, 3];
-const LOWER = { splitId: 1, firstSlot: 0, lastSlot: SLOTS / 2 - 1 };
+const LOWER = { splitId: 1, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT / 2 - 1 };
 const HOUR_MS = 3_600_000;
 
 /** Its state has a value of every kind, because a child finds the rows of its sibling by passing over states. */
@@ -149,8 +155,8 @@ for (const [level, copies] of [
     await ringAll();
     const split = await shards.seal(1);
     const parent = shards.machine();
-    const load = parent[SPLIT_LOAD]();
-    parent.update([{ index: parent.index + 1, cmd: levelEntry(5) }]);
+    const load = parent[SPLIT_LOAD_METHOD]();
+    parent.update([{ index: parent.index + 1, cmd: featureLevelEntry(5) }]);
     await shards.restart();
     await shards.createChildren(split);
     shards.publish(split);
@@ -240,8 +246,13 @@ test("a child depends neither on the chunks of its parent nor on entries after t
   const child = Buffer.concat(await childOf(await shards.snapshot(), LOWER));
   await shards.world.run(60_000);
   await shards.operate(1, "hold", { id: "backup", forMs: 1_000 });
-  const entries = [versionsEntry(7, new Map([["box", 9]])), levelEntry(5), deliveredEntry([]), freezeEntry(1, 1)];
-  for (const cmd of [...entries, rewindEntry(1, 19, 0), encodeEntry(shards.now, [])])
+  const entries = [
+    versionsEntry(7, new Map([["box", 9]])),
+    featureLevelEntry(5),
+    deliveredEntry([]),
+    encodeFreezeEntry(1, 1),
+  ];
+  for (const cmd of [...entries, rewindReceivedNumberEntry(1, 19, 0), encodeOutcomesEntry(shards.now, [])])
     shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
   const later = Buffer.concat(await shards.snapshot());
   const random = seededRandom(1);
@@ -304,10 +315,10 @@ test("the readers that make no values agree with those that do", () => {
     });
     assert.equal(skipped, end);
     const number = (random.int(2 ** 32) - 2 ** 30) * 2 ** random.int(20);
-    assert.equal(readNumber(new ValueReader(Buffer.from(encodeNumber(number)))), number);
+    assert.equal(readSortableNumber(new ValueReader(Buffer.from(encodeSortableNumber(number)))), number);
   }
   for (const key of KEYS)
-    assert.equal(slotOfRange(Buffer.from(`<${key}>`), 1, 1 + Buffer.byteLength(key)), slotOf(key));
+    assert.equal(hashKeyBytesToSlot(Buffer.from(`<${key}>`), 1, 1 + Buffer.byteLength(key)), hashKeyToSlot(key));
 });
 
 test("on disk a child is the same as in memory, and a retired parent opens without its objects", async (t) => {
@@ -315,12 +326,12 @@ test("on disk a child is the same as in memory, and a retired parent opens witho
   const { children } = await shards.seal(1);
   const parent = await shards.snapshot();
   const opened = async (directory: string): Promise<DiskObjectMachine> => {
-    const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new SlotCache(20_000) });
+    const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new TableCache(20_000) });
     t.after(() => machine.close());
     await machine.open(NEVER);
     return machine;
   };
-  const retire = { index: shards.machine().index + 1, cmd: retireEntry({ splitId: 1, children }) };
+  const retire = { index: shards.machine().index + 1, cmd: encodeRetireEntry({ splitId: 1, children }) };
   for (const [payload, entries] of [
     [await childOf(parent, LOWER), []],
     [parent, [retire]],
@@ -344,7 +355,7 @@ test("a retired parent gives the space of its file back while it runs, but not w
     await shards.operate(1, "import", { records: [{ type: "box", key, state }], replace: false });
   const { children } = await shards.seal(1);
   for (const isRead of [false, true]) {
-    const options = { directory: await tempDir(), cache: new SlotCache(20_000) };
+    const options = { directory: await tempDir(), cache: new TableCache(20_000) };
     const [disk, again] = [new DiskObjectMachine(1, new Map(), options), new DiskObjectMachine(1, new Map(), options)];
     t.after(() => Promise.all([disk.close(), again.close()]));
     const isLarge = (): boolean => statSync(join(options.directory, "data.mdb")).size > 1_000_000;
@@ -355,11 +366,11 @@ test("a retired parent gives the space of its file back while it runs, but not w
     await disk.open(NEVER);
     await disk.recoverFromSnapshot(streamOf(await shards.snapshot()), NEVER);
     const view = isRead ? disk.prepareSnapshot() : undefined;
-    await apply(retireEntry({ splitId: 1, children }));
+    await apply(encodeRetireEntry({ splitId: 1, children }));
     assert.equal(isLarge(), isRead);
     assert.ok(disk[ESTIMATE_BYTES]() < 100_000, "free pages do not count for its size");
     if (isRead) await disk.saveSnapshot(view, { write: async () => {} }, NEVER);
-    await apply(levelEntry(5));
+    await apply(featureLevelEntry(5));
     assert.equal(isLarge(), false);
     const hash = await disk.getHash();
     await disk.close();

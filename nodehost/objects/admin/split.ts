@@ -11,21 +11,21 @@
  * of the sibling.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
-import { readMessage } from "../../../shared/objects/message.js";
+import { readObjectMessage } from "../../../shared/objects/message.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import type { NextStep } from "../../../shared/scheduling/sliced.js";
+import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { readSoleCalledKey } from "../state/answers.js";
 import {
   EMPTY_FRAME,
-  type HeadView,
-  SECTIONS,
-  type Section,
-  SnapshotFrames,
+  SNAPSHOT_SECTIONS,
+  SnapshotFrameParser,
+  type SnapshotHeadWithCounts,
+  type SnapshotSection,
   UNKNOWN_FRAME_COUNT,
-  writeHead,
+  writeSnapshotHead,
 } from "../state/snapshot.js";
 import { isSealedBy, NEVER_SPLIT, SplitPhase, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
@@ -41,12 +41,12 @@ const STEP_BYTES = 64 * 1024;
  * Tells `deriveChildSnapshot` which child's snapshot to create. The child is identified by its split and its range of
  * hash slots.
  */
-export interface ChildOptions {
+export interface ChildSnapshotOptions {
   readonly splitId: number;
   readonly firstSlot: number;
   /** The child's last hash slot, inclusive. */
   readonly lastSlot: number;
-  readonly nextStep?: NextStep;
+  readonly nextStep?: StepScheduler;
 }
 
 /**
@@ -55,9 +55,9 @@ export interface ChildOptions {
  * index at which the parent was sealed. Throws DL_ERR_INVALID_OPERATION before the first byte unless the parent is
  * sealed under that id, and MalformedError for an invalid snapshot.
  */
-export async function* deriveChildSnapshot(payload: Chunks, options: ChildOptions): Chunks {
+export async function* deriveChildSnapshot(payload: Chunks, options: ChildSnapshotOptions): Chunks {
   const child = new ChildSnapshot(options);
-  const frames = new SnapshotFrames(child);
+  const frames = new SnapshotFrameParser(child);
   let unpaused = 0;
   for await (const chunk of payload) {
     for (let at = 0; at < chunk.length; at += STEP_BYTES) {
@@ -72,7 +72,7 @@ export async function* deriveChildSnapshot(payload: Chunks, options: ChildOption
     }
   }
   frames.end();
-  child.enter(SECTIONS.length);
+  child.enter(SNAPSHOT_SECTIONS.length);
   yield child.take();
 }
 
@@ -90,11 +90,11 @@ class ChildSnapshot {
   #reader = new ValueReader(this.#input);
   #keptFrom = 0;
   #keptTo = 0;
-  /** The index in `SECTIONS` of the section that is being written. */
+  /** The index in `SNAPSHOT_SECTIONS` of the section that is being written. */
   #section = 0;
   #dividesAnswers = false;
 
-  constructor({ splitId, firstSlot, lastSlot }: ChildOptions) {
+  constructor({ splitId, firstSlot, lastSlot }: ChildSnapshotOptions) {
     this.#splitId = splitId;
     this.#has = (slot) => firstSlot <= slot && slot <= lastSlot;
     this.#rows = new ChildRowFilter(this.#has);
@@ -105,7 +105,7 @@ class ChildSnapshot {
     return Buffer.concat(this.#pieces.splice(0));
   }
 
-  onHead(parent: HeadView): void {
+  onHead(parent: SnapshotHeadWithCounts): void {
     const splitId = this.#splitId;
     if (!isSealedBy(parent.split, splitId))
       throw new OpError("DL_ERR_INVALID_OPERATION", `this replica is not sealed for split ${splitId}`);
@@ -113,16 +113,16 @@ class ChildSnapshot {
     this.#dividesAnswers = shardSupports(level, "dividedAnswers");
     const announced = new Map([...parent.split.announced].map(([id, one]) => [toInheritedReplicaId(id), one]));
     const split = { ...NEVER_SPLIT, splitId, phase: SplitPhase.Born };
-    const counts = Object.fromEntries(SECTIONS.map((section) => [section, UNKNOWN_FRAME_COUNT]));
-    this.#write((w) => writeHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
+    const counts = Object.fromEntries(SNAPSHOT_SECTIONS.map((section) => [section, UNKNOWN_FRAME_COUNT]));
+    this.#write((w) => writeSnapshotHead(w, { ...parent, ...counts, index, level, announced, holds: [], split }));
   }
 
   /**
    * Copies a frame if it belongs to the child. There are many objects and rows, so this allocates nothing for most of
    * them.
    */
-  onFrame(section: Section, bytes: Buffer, start: number, end: number): void {
-    if (section !== SECTIONS[this.#section]) this.enter(SECTIONS.indexOf(section));
+  onFrame(section: SnapshotSection, bytes: Buffer, start: number, end: number): void {
+    if (section !== SNAPSHOT_SECTIONS[this.#section]) this.enter(SNAPSHOT_SECTIONS.indexOf(section));
     if (bytes !== this.#input) {
       this.#flush();
       this.#input = bytes;
@@ -145,16 +145,16 @@ class ChildSnapshot {
     this.#keptFrom = this.#keptTo;
   }
 
-  /** Ends all sections whose index in `SECTIONS` is below `position`. */
+  /** Ends all sections whose index in `SNAPSHOT_SECTIONS` is below `position`. */
   enter(position: number): void {
     this.#flush();
     for (; this.#section < position; this.#section++) {
-      if (SECTIONS[this.#section] === "rows") for (const write of this.#rows.totals()) this.#write(write);
+      if (SNAPSHOT_SECTIONS[this.#section] === "rows") for (const write of this.#rows.totals()) this.#write(write);
       this.#pieces.push(EMPTY_FRAME);
     }
   }
 
-  #keeps(section: Section, end: number): boolean {
+  #keeps(section: SnapshotSection, end: number): boolean {
     const r = this.#reader;
     switch (section) {
       case "objects":
@@ -170,17 +170,17 @@ class ChildSnapshot {
       case "givenUp":
         r.varint();
         r.varint();
-        return this.#has(slotOf(readMessage(r).key));
+        return this.#has(hashKeyToSlot(readObjectMessage(r).key));
     }
   }
 
   #keepsClient(r: ValueReader): boolean {
     const key = this.#dividesAnswers ? readSoleCalledKey(r) : undefined;
-    return key === undefined || this.#has(slotOf(key));
+    return key === undefined || this.#has(hashKeyToSlot(key));
   }
 
   #keepsTask(task: Task): boolean {
-    if (!this.#has(slotOf(task.key))) return false;
+    if (!this.#has(hashKeyToSlot(task.key))) return false;
     if (!isEffect(task) || task.runner === 0) return true;
     this.#write((w) => writeTask(w, { ...task, runner: toInheritedReplicaId(task.runner) }));
     return false;

@@ -5,8 +5,8 @@
  */
 
 import type { TaskRepairPage, TaskRepairRequest, TaskSelection } from "../../../shared/objects/operations.js";
-import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { repairEntry } from "../state/entry.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { taskRepairEntry } from "../state/entry.js";
 import { forgetGivenUpEntry, type GivenUpEffect } from "../state/given-up.js";
 import { effectNameOfTask, isEffect, isEffectOrResult, taskDisplayName } from "../state/task.js";
 import { isMessage, type Task } from "../state/task-store.js";
@@ -67,7 +67,7 @@ export function selectGivenUpEffects(
  */
 async function forget(replica: ReplicaPort, request: TaskRepairRequest, timeoutMs?: number): Promise<number> {
   const effects = selectGivenUpEffects(replica, request);
-  if (effects.length > 0 && !request.dryRun) await commit(replica, forgetGivenUpEntry(effects), timeoutMs);
+  if (effects.length > 0 && !request.dryRun) await commitEntry(replica, forgetGivenUpEntry(effects), timeoutMs);
   return effects.length;
 }
 
@@ -114,7 +114,7 @@ async function change(
   const dropped = action === "remove" ? tasks.filter((task) => !isEffectOrResult(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
-  const { value: missed } = await commit(replica, repairEntry(changed, removed), timeoutMs);
+  const { value: missed } = await commitEntry(replica, taskRepairEntry(changed, removed), timeoutMs);
   return action === "retry" ? tasks.length : tasks.length - missed;
 }
 

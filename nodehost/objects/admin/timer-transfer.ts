@@ -4,7 +4,7 @@
  */
 
 import { checkVersionAndSeed } from "../../../shared/client/objects/timer-transfer.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
@@ -14,14 +14,14 @@ import {
   sizeOfTimer,
   type TimerPage,
 } from "../../../shared/objects/operations.js";
-import { checkStorableAtLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { checkStorableAtLevel, isPlain, type PlainObject } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { checkTimestamp, timerName } from "../run/context.js";
+import { checkTimerName, checkTimestamp } from "../run/context.js";
 import { readTaskError } from "../run/failures.js";
 import type { ShardMachine } from "../state/machine.js";
 import { legacyTimerSeed, type Provenance } from "../state/provenance.js";
 import { baseVersionOf, type StoredObject } from "../state/stored-object.js";
-import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import { ALARM_TASK_NAME, EXPIRY_LABEL, EXPIRY_TASK_NAME, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { awaitsVersion, type Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
@@ -31,7 +31,7 @@ const PAGE_TIMERS = 1_000;
 /** Converts the task of a due timer or expiry back to a timer. Undefined for other kinds of tasks. */
 export function timerOfTask(task: Task): Timer | undefined {
   return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry
-    ? { ...task, dueMs: exportedTime(task) }
+    ? { ...task, dueMs: exportedDueTimeOf(task) }
     : undefined;
 }
 
@@ -39,7 +39,7 @@ export function timerOfTask(task: Task): Timer | undefined {
  * The time to export for a task. If the task waits for a newer version of its object type, `dueMs` is only a marker and
  * not a real time. The result is then the time at which the wait began.
  */
-export function exportedTime(task: Task): number {
+export function exportedDueTimeOf(task: Task): number {
   return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
 }
 
@@ -105,31 +105,41 @@ interface Imported {
 /**
  * Validates and returns the provenance (type version and id seed) of an imported alarm. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function importedAlarmProvenance(
+export function parseImportedAlarmProvenance(
   object: Imported,
-  { wakeVersion, wakeSeed }: Plain,
+  { wakeVersion, wakeSeed }: PlainObject,
   timeMs: number,
 ): Provenance | undefined {
   const given = { version: wakeVersion, seed: wakeSeed };
-  return importedProvenance(object, given, legacyTimerSeed(ALARM, timeMs), `the alarm of ${object.definition.name}`);
+  return importedProvenance(
+    object,
+    given,
+    legacyTimerSeed(ALARM_TASK_NAME, timeMs),
+    `the alarm of ${object.definition.name}`,
+  );
 }
 
-function importedProvenance(object: Imported, given: Plain, oldSeed: string, what: string): Provenance | undefined {
+function importedProvenance(
+  object: Imported,
+  given: PlainObject,
+  oldSeed: string,
+  what: string,
+): Provenance | undefined {
   const { version = object.version, seed = oldSeed } = checkVersionAndSeed(given["version"], given["seed"], what);
   return shardSupports(object.level, "provenance") ? { version, seed } : undefined;
 }
 
 /** Validates the timers of an imported record, and converts them to task changes. Throws DL_ERR_INVALID_ARGUMENT. */
-export function importedTimers(object: Imported, given: unknown): TaskChange[] {
+export function parseImportedTimers(object: Imported, given: unknown): TaskChange[] {
   const { definition, level } = object;
   const { name: type, commands } = definition;
-  if (!Array.isArray(given)) throw invalid(`the timers of ${type} must be an array`);
+  if (!Array.isArray(given)) throw invalidArgument(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args, version, seed } = isPlain(timer) ? timer : {};
-    const dueMs = checkTimestamp(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
+    const dueMs = checkTimestamp(time, name === EXPIRY_LABEL ? EXPIRY_TASK_NAME : "a timer");
     if (name === EXPIRY_LABEL)
-      return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY, args: new Uint8Array(0) };
-    const label = timerName(name);
+      return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY_TASK_NAME, args: new Uint8Array(0) };
+    const label = checkTimerName(name);
     const provenance = importedProvenance(
       object,
       { version, seed },
@@ -139,12 +149,12 @@ export function importedTimers(object: Imported, given: unknown): TaskChange[] {
     // Accept an unknown command if a newer version stored the timer, as in the export of a keyspace that was rolled
     // back.
     const isNewer = (provenance?.version ?? 0) > definition.version;
-    if (typeof command !== "string" || command === ALARM || !(isNewer || Object.hasOwn(commands, command))) {
+    if (typeof command !== "string" || command === ALARM_TASK_NAME || !(isNewer || Object.hasOwn(commands, command))) {
       const names = Object.keys(commands).join(", ");
-      throw invalid(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
+      throw invalidArgument(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
     }
     if (!(args instanceof Uint8Array) || args.length > LIMITS.objectCallBytesMax) {
-      throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
+      throw invalidArgument(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
     checkStorableAtLevel(args, `the arguments of a timer of ${type}`, level);
     return { kind: TaskKind.Timer, label, dueMs, name: command, args, provenance };

@@ -2,16 +2,16 @@
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { checkObjectKey, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
 import type { BatchCallRef } from "../../../shared/objects/port.js";
 import { encodeValue, type StateContainer } from "../../../shared/objects/value.js";
-import { type Application, AuthorizeFailure, stateOf } from "../run/application.js";
+import { type Application, AuthorizeFailure, stateForDefinition } from "../run/application.js";
 import type { MethodCall } from "../run/executor.js";
-import { checkNotTooNew, objectVersionBlockReason } from "../run/gate.js";
-import { type Method, type MethodTarget, publicNames } from "../run/method.js";
+import { checkObjectNotTooNew, objectTooNewReason } from "../run/gate.js";
+import { type Method, type MethodTarget, publicMethodNames } from "../run/method.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { AnswerKind } from "../state/outcome.js";
@@ -39,7 +39,7 @@ export interface AdmittedCall<Given extends Call = Call> extends BatchCallRef {
 }
 
 /** Checks the calls of one replica before they run: finds the method, checks the limits, and asks `authorize`. */
-export class Admission {
+export class CallAdmission {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #counters: MethodCounters;
@@ -58,7 +58,7 @@ export class Admission {
    */
   admit<Given extends Call>(call: Given, position = 0, isInside = false): AdmittedCall<Given> {
     const { type, key, name, args, needsSchema } = call;
-    checkKey(key);
+    checkObjectKey(key);
     const definition = this.definition(type, name);
     if (isInside && (call.from ?? 0) > definition.version) {
       const what = `an effect calls version ${call.from} of ${type}, and this host has version ${definition.version}`;
@@ -67,7 +67,7 @@ export class Admission {
     const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
       const what = STABLE_ERROR_PHRASES.unknownMember(type, "command or query", name);
-      throw new UnknownMethod(`${what}, expected one of ${publicNames(definition).join(", ")}`, type, name);
+      throw new UnknownMethod(`${what}, expected one of ${publicMethodNames(definition).join(", ")}`, type, name);
     }
     if (method.isInternal && !isInside) {
       const what = `${method.what} is internal: only messages, timers and effects run it`;
@@ -81,13 +81,15 @@ export class Admission {
     const admitted = { call, position, method, isDecided: isInside || this.#admits(call, method) };
     if (needsSchema !== true || method.schemas !== undefined) return admitted;
     if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return admitted;
-    throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
+    throw invalidArgument(
+      `${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`,
+    );
   }
 
   /** Throws unless the caller may learn the keys of a type. */
   admitListing(type: string, caller: string | undefined): void {
     const definition = this.definition(type);
-    const initial = lazyAuthorizeContext(() => stateOf(undefined, definition, this.#replica.machine.level));
+    const initial = lazyAuthorizeContext(() => stateForDefinition(undefined, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
@@ -98,8 +100,8 @@ export class Admission {
     stored: StoredObject | undefined,
   ): void {
     const definition = this.definition(type);
-    checkNotTooNew("query", stored, definition);
-    const state = lazyAuthorizeContext(() => stateOf(stored, definition, this.#replica.machine.level));
+    checkObjectNotTooNew("query", stored, definition);
+    const state = lazyAuthorizeContext(() => stateForDefinition(stored, definition, this.#replica.machine.level));
     this.#rights.demand(definition, { caller, key, name: "exists" }, state);
   }
 
@@ -140,8 +142,8 @@ export class Admission {
     const stored = machine.find(call.type, call.key);
     // Skip the check if the command has a stored answer, or if a newer version wrote the object. In those cases the
     // executor settles the call without calling `authorize`.
-    if (this.#wasAnswered(call) || objectVersionBlockReason("command", stored, method.definition) !== undefined) return;
-    this.demand(call, method, () => stateOf(stored, method.definition, machine.level));
+    if (this.#wasAnswered(call) || objectTooNewReason("command", stored, method.definition) !== undefined) return;
+    this.demand(call, method, () => stateForDefinition(stored, method.definition, machine.level));
   }
 
   /** Throws unless `authorize` allows the call on this state. */
@@ -189,5 +191,5 @@ export class Admission {
  */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
   if (authorize === undefined)
-    throw invalid(`${name} is not open to browser clients: its definition on the hosts has no authorize`);
+    throw invalidArgument(`${name} is not open to browser clients: its definition on the hosts has no authorize`);
 }

@@ -1,7 +1,7 @@
 /** Spreads the calls of one batch over several time slices of a shard's queue. */
 
 import type { OpError } from "../../../shared/errors.js";
-import type { Job, JobLimit } from "../../../shared/scheduling/shard-queue.js";
+import type { JobDeadline, ShardQueueJob } from "../../../shared/scheduling/shard-queue.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 
 /** The callbacks with which a `BatchJob` runs or rejects its calls. */
@@ -18,8 +18,8 @@ export interface BatchHandler<Call> {
  * A job that runs a batch of calls across time slices. It is its own iterator, because a generator would cost more than
  * all the rest of the scheduling.
  */
-export class BatchJob<Call> implements Job, IterableIterator<Call> {
-  readonly limit: JobLimit;
+export class BatchJob<Call> implements ShardQueueJob, IterableIterator<Call> {
+  readonly limit: JobDeadline;
   readonly #calls: readonly Call[];
   readonly #now: () => TimeMs;
   readonly #work: BatchHandler<Call>;
@@ -30,7 +30,7 @@ export class BatchJob<Call> implements Job, IterableIterator<Call> {
   #endMs: TimeMs = 0;
   #isIterating = false;
 
-  constructor(calls: readonly Call[], limit: JobLimit, now: () => TimeMs, work: BatchHandler<Call>) {
+  constructor(calls: readonly Call[], limit: JobDeadline, now: () => TimeMs, work: BatchHandler<Call>) {
     this.limit = limit;
     this.#calls = calls;
     this.#now = now;

@@ -17,11 +17,11 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
-import { OPERATIONS, operationSpec } from "../../../shared/objects/operations.js";
+import { SHARD_OPERATIONS, shardOperationSpec } from "../../../shared/objects/operations.js";
 import {
   type BatchCallRef,
   type CallBatch,
-  isOperationCall,
+  isShardOperationCall,
   type MemoryLimitedQuery,
   type ObjectAnswer,
   type ObjectCall,
@@ -30,17 +30,17 @@ import {
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { activityOfOperation, type OperationReplicaDeps, runOperation } from "../admin/shard-operations.js";
-import type { Arrival, Executor, MethodCall } from "../run/executor.js";
-import { type GatedActivity, splitRefusalError, verdictOf } from "../run/gate.js";
+import { activityOfOperation, type OperationReplicaDeps, runShardOperation } from "../admin/shard-operations.js";
+import type { ArrivalContext, Executor, MethodCall } from "../run/executor.js";
+import { type ActivityKind, activityVerdictOf, splitRefusalError } from "../run/gate.js";
 import { jobLimitOf, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import type { ExpiryWaits } from "../tasks/expiry-waits.js";
-import type { Admission, AdmittedCall } from "./admission.js";
+import type { AdmittedCall, CallAdmission } from "./admission.js";
 import { type BatchHandler, BatchJob } from "./batch-job.js";
-import type { Reads } from "./reads.js";
+import type { ObjectReads } from "./reads.js";
 import { UnknownMethod } from "./rollout.js";
-import type { SplitCalls } from "./split-calls.js";
+import type { SplitCallForwarder } from "./split-calls.js";
 
 /**
  * The maximum number of times that a command runs if its `authorize` reads the state. The command runs again only if
@@ -62,12 +62,12 @@ type Accepted = AdmittedCall<MethodCall> & { readonly round?: number };
 
 /** The components of a replica that `Calls` uses. */
 export interface CallsDeps {
-  readonly admission: Admission;
+  readonly admission: CallAdmission;
   readonly election: RunnerElection;
   readonly executor: Executor;
-  readonly reads: Reads;
+  readonly reads: ObjectReads;
   readonly expiry: ExpiryWaits;
-  readonly splitCalls: SplitCalls;
+  readonly splitCalls: SplitCallForwarder;
   readonly operated: OperationReplicaDeps;
   readonly slices: CallScheduler;
 }
@@ -146,16 +146,16 @@ export class Calls {
   }
 
   #enter(batch: Batch, options: CallOptions): void {
-    const operation = batch instanceof SingleCall && isOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
+    const operation = batch instanceof SingleCall && isShardOperationCall(batch.calls[0]) ? batch.calls[0] : undefined;
     // An effect wraps its call of an object in the operation `inside`.
     const callsObjects = operation === undefined || operation.name === "inside";
     // Treat every object call as a command here. The call's method is not looked up yet, because after a split a child
     // shard may have methods that this host lacks.
     const work = callsObjects ? "command" : activityOfOperation(operation.name);
-    const verdict = verdictOf(work, this.#replica.machine);
+    const verdict = activityVerdictOf(work, this.#replica.machine);
     if (verdict === "runs") {
       if (callsObjects) this.#admitAll(batch, options, operation !== undefined);
-      else settle(batch, 0, runOperation(this.#parts.operated, operation, options));
+      else settle(batch, 0, runShardOperation(this.#parts.operated, operation, options));
     } else if (verdict === "waits") this.#enterLater(work, batch, options);
     else if (verdict === "forwarded") {
       for (const [position, call] of batch.calls.entries())
@@ -163,7 +163,7 @@ export class Calls {
     } else failBatch(batch, splitRefusalError(this.#replica));
   }
 
-  #enterLater(work: GatedActivity, batch: Batch, options: CallOptions): void {
+  #enterLater(work: ActivityKind, batch: Batch, options: CallOptions): void {
     this.#parts.splitCalls.wait(work, options, batch.calls.length).then(
       (left) => this.#enter(batch, left),
       (error: unknown) => failBatch(batch, error),
@@ -172,11 +172,11 @@ export class Calls {
 
   async #forward(call: ObjectCall, options: CallOptions, mayOperate: boolean): Promise<ObjectAnswer> {
     const { admission, splitCalls } = this.#parts;
-    if (!isOperationCall(call)) return await splitCalls.forward(call, call.key, options);
+    if (!isShardOperationCall(call)) return await splitCalls.forward(call, call.key, options);
     // Without `mayOperate`, the sender's role was not checked. Do not forward such a call: the child shard would run it
     // as an operation sent by this host.
     if (!mayOperate) return await this.#refuseUnknown(admission.unknownType(call.type, call.name));
-    const { key }: { key?: unknown } = Object(operationSpec(call.name)?.parse(call.args));
+    const { key }: { key?: unknown } = Object(shardOperationSpec(call.name)?.parse(call.args));
     if (typeof key !== "string") throw splitRefusalError(this.#replica);
     return await splitCalls.forward(call, key, options);
   }
@@ -223,7 +223,9 @@ export class Calls {
       try {
         // The replica may have stopped during the wait, and closed its tables.
         if (hasWaited === true) this.#replica.checkReadable();
-        const call = isInside ? { shardId: sent.shardId, id: sent.id, ...OPERATIONS.inside.parse(sent.args) } : sent;
+        const call = isInside
+          ? { shardId: sent.shardId, id: sent.id, ...SHARD_OPERATIONS.inside.parse(sent.args) }
+          : sent;
         const admitted = this.#parts.admission.admit<MethodCall>(call, position, isInside);
         // Prefetch the object if it is not cached. A read that waits for the disk on this thread would stall all shards
         // of the host.
@@ -285,7 +287,7 @@ export class Calls {
    * replica may be a deposed leader, which does not know of a newer command that has granted the caller access. So a
    * denial reaches the caller only if a linearizable read confirms it. Otherwise the command runs again.
    */
-  #executeGuarded(admitted: Accepted, batch: Batch, arrival: Arrival, options: CallOptions): void {
+  #executeGuarded(admitted: Accepted, batch: Batch, arrival: ArrivalContext, options: CallOptions): void {
     const { admission, executor, reads } = this.#parts;
     const { call, method, position, round = 1 } = admitted;
     let unconfirmed: OpError | undefined;

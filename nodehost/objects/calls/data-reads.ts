@@ -4,8 +4,8 @@
  */
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
-import { detailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { errorDetailOf, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { FOLLOW_LAST_ROWS_MAX } from "../../../shared/objects/cursor.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { FindRequest, FoundIndexEntry, FoundPage } from "../../../shared/objects/find.js";
@@ -16,14 +16,14 @@ import type {
   FollowPageRequest,
 } from "../../../shared/objects/follow.js";
 import { EXPORT_PAGE_LIMITS } from "../../../shared/objects/operations.js";
-import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
+import { decodeIndexValue, decodeRowKey, encodeRowKey, successorKey } from "../../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../../shared/objects/port.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { isIndexInUse } from "../run/declarations.js";
-import { checkNotTooNew } from "../run/gate.js";
+import { checkObjectNotTooNew } from "../run/gate.js";
 import { hasMigrate } from "../run/row-migration.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -38,7 +38,7 @@ const SCANNED = 1_000;
 export function checkFollowable({ name: type, collections = {} }: ObjectDefinition, name: string): void {
   if (!Object.hasOwn(collections, name)) throw unknownMemberError(type, "collection", name, collections);
   if (collections[name]?.follow === true) return;
-  throw invalid(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
+  throw invalidArgument(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
 }
 
 /**
@@ -81,7 +81,7 @@ function rowReader(
     const bytes = bytesOfRow(valueOfRow(row));
     if (stored === undefined || definition === undefined) return bytes;
     const from = versionOfRow(row, baseVersionOf(stored));
-    if (from > definition.version) checkNotTooNew("follow", stored, definition);
+    if (from > definition.version) checkObjectNotTooNew("follow", stored, definition);
     if (from === definition.version || !hasMigrate(definition, followed.collection)) return bytes;
     return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
   };
@@ -148,7 +148,7 @@ export type OmitKeyPredicate = ((key: string) => boolean) | undefined;
  * Returns up to `limit` keys after `after`, without those that `isLeftOut` filters out. `next` is set if the scan
  * reached its limit before the page was full. The caller must then fill the page with the keys after `next`.
  */
-export function keyPage(
+export function readKeyPage(
   machine: ShardMachine,
   { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
   isLeftOut: OmitKeyPredicate,
@@ -190,7 +190,7 @@ export function readFindPage(
   const first = scan(request.limit);
   const { places, last, hasMore } = first.places.length === 0 && first.last !== undefined ? scan(SCANNED) : first;
   if (places.length === 0 && last !== undefined && hasMore) {
-    return { next: request.reverse === true ? { ...request, to: last } : { ...request, from: justAfter(last) } };
+    return { next: request.reverse === true ? { ...request, to: last } : { ...request, from: successorKey(last) } };
   }
   if (state !== undefined && last === undefined && request.limit > 0) {
     const sides = [{ from: request.from }, { to: request.to, reverse: true }];
@@ -220,7 +220,7 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
   } catch (error) {
     // Fail the whole page on DL_ERR_VERSION, so that the client asks another replica for it.
     if (!isOpError(error) || error.code === "DL_ERR_VERSION") throw error;
-    return { place, error: { code: error.code, detail: detailOf(error) } };
+    return { place, error: { code: error.code, detail: errorDetailOf(error) } };
   }
 }
 

@@ -8,19 +8,19 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import {
   type CollectionTail,
+  FOLLOW_PAGE_READERS_MAX,
   type FollowedCollection,
   type FollowedPage,
   type FollowPageRequest,
-  PAGE_READERS_MAX,
-  type UsersByStamp,
+  type UsersByAuthStamp,
 } from "../../../shared/objects/follow.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
-import { type Application, stateOf } from "../run/application.js";
-import { checkNotTooNew } from "../run/gate.js";
+import { type Application, stateForDefinition } from "../run/application.js";
+import { checkObjectNotTooNew } from "../run/gate.js";
 import type { ShardMachine } from "../state/machine.js";
 import { checkFollowable, collectionTailOf, readFollowPage } from "./data-reads.js";
 import { type AuthorizeArgs, lazyAuthorizeContext, type ObjectAuthorizer } from "./rights.js";
@@ -64,7 +64,7 @@ export class FollowRead {
     const tag = this.#authorize(machine);
     if (tag !== undefined && this.#request.namesReaders !== true) {
       const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
-      throw invalid(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
+      throw invalidArgument(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
     }
     return { ...collectionTailOf(machine, this.#request), ...(tag !== undefined && { stamp: tag }) };
   }
@@ -79,7 +79,7 @@ export class FollowRead {
     };
   }
 
-  #pageFor(readers: UsersByStamp, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
+  #pageFor(readers: UsersByAuthStamp, machine: ShardMachine, isTimeUp: () => boolean): FollowedPage {
     const { tag, context } = this.#stateIn(machine);
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
@@ -105,13 +105,13 @@ export class FollowRead {
     const definition = this.#definition;
     const { type, key }: FollowedCollection = this.#request;
     const stored = machine.find(type, key);
-    checkNotTooNew("follow", stored, definition);
-    const context = lazyAuthorizeContext(() => stateOf(stored, definition, machine.level));
+    checkObjectNotTooNew("follow", stored, definition);
+    const context = lazyAuthorizeContext(() => stateForDefinition(stored, definition, machine.level));
     return { tag: this.#rights.tagOf(definition, stored), context };
   }
 }
 
-function countOf(readers: UsersByStamp): number {
+function countOf(readers: UsersByAuthStamp): number {
   return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
 }
 
@@ -120,9 +120,12 @@ function countOf(readers: UsersByStamp): number {
  * authorized, so only a web server may send such a list.
  */
 function checkReaders(readers: unknown, isFromGateway: boolean): void {
-  if (!isFromGateway) throw invalid("only a web server that serves pages can name the readers of follow");
+  if (!isFromGateway) throw invalidArgument("only a web server that serves pages can name the readers of follow");
   const areNames = (names: unknown): boolean =>
     Array.isArray(names) && [...names].every((name) => typeof name === "string" && name !== "");
-  if (readers instanceof Map && [...readers.values()].every(areNames) && countOf(readers) <= PAGE_READERS_MAX) return;
-  throw invalid(`the readers of follow must be a map with lists of names, at most ${PAGE_READERS_MAX} in all`);
+  if (readers instanceof Map && [...readers.values()].every(areNames) && countOf(readers) <= FOLLOW_PAGE_READERS_MAX)
+    return;
+  throw invalidArgument(
+    `the readers of follow must be a map with lists of names, at most ${FOLLOW_PAGE_READERS_MAX} in all`,
+  );
 }

@@ -11,9 +11,9 @@ import { invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FindRequest } from "../../../shared/objects/find.js";
 import type { FollowPageRequest } from "../../../shared/objects/follow.js";
-import { OPERATIONS } from "../../../shared/objects/operations.js";
+import { SHARD_OPERATIONS } from "../../../shared/objects/operations.js";
 import {
-  isOperationCall,
+  isShardOperationCall,
   type ObjectAnswer,
   type ObjectCallOptions,
   type ObjectListing,
@@ -23,32 +23,32 @@ import { encodeValue, type StateContainer } from "../../../shared/objects/value.
 import { decodeWatchQuery, encodeWatchAnswer } from "../../../shared/objects/watch-codec.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
-import { isSlow } from "../../../shared/scheduling/slow-calls.js";
-import { UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
+import { isSlowCall } from "../../../shared/scheduling/slow-calls.js";
+import { WATCH_ANSWER_UNCHANGED, type WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { watchChanges } from "../admin/feed.js";
-import { type Application, stateOf } from "../run/application.js";
-import { removedError } from "../run/executor.js";
+import { type Application, stateForDefinition } from "../run/application.js";
+import { objectRemovedError } from "../run/executor.js";
 import {
-  checkNotTooNew,
-  checkStillRuns,
+  type ActivityKind,
+  activityVerdictOf,
+  checkMayStillRun,
+  checkObjectNotTooNew,
   conditionBlocks,
-  type GatedActivity,
   mayRun,
   splitRefusalError,
-  verdictOf,
 } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { jobLimitOf, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { RowDraft } from "../run/row-draft.js";
 import type { ObjectName } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
-import { AnswerKind, resultOf } from "../state/outcome.js";
+import { AnswerKind, callResultOfAnswer } from "../state/outcome.js";
 import type { CallTarget, ExpiryWaits } from "../tasks/expiry-waits.js";
-import { type Admission, type AdmittedCall, type Call, NO_ARGUMENTS } from "./admission.js";
-import { keyPage, type OmitKeyPredicate, readFindPage, unknownMemberError } from "./data-reads.js";
+import { type AdmittedCall, type Call, type CallAdmission, NO_ARGUMENTS } from "./admission.js";
+import { type OmitKeyPredicate, readFindPage, readKeyPage, unknownMemberError } from "./data-reads.js";
 import { COUNTED_QUERY_MS_MIN, HotObjects } from "./hot-objects.js";
-import type { SplitCalls } from "./split-calls.js";
+import type { SplitCallForwarder } from "./split-calls.js";
 
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
@@ -58,26 +58,26 @@ type Values = AsyncIterable<WatchedValue<unknown>>;
  */
 const PAGE_MS = 25;
 
-/** The components of a replica that `Reads` uses. */
-export interface ReadsDeps {
+/** The components of a replica that `ObjectReads` uses. */
+export interface ObjectReadsDeps {
   readonly slices: CallScheduler;
   readonly application: Application;
-  readonly admission: Admission;
+  readonly admission: CallAdmission;
   readonly counters: MethodCounters;
   readonly expiry: ExpiryWaits;
-  readonly splitCalls: SplitCalls;
+  readonly splitCalls: SplitCallForwarder;
 }
 
 /** Serves the reads of one replica's objects: queries, watches, `keys`, `find`, `exists` and `follow`. */
-export class Reads {
+export class ObjectReads {
   /** The reads that have passed their linearizable read barrier, and wait for a time slice. */
   readonly queue: ShardQueue;
   /** A separate queue for the objects with expensive queries. Undefined until a query is expensive. */
   hot: { readonly objects: HotObjects; readonly queue: ShardQueue } | undefined;
   readonly #replica: ReplicaPort;
-  readonly #parts: ReadsDeps;
+  readonly #parts: ObjectReadsDeps;
 
-  constructor(replica: ReplicaPort, parts: ReadsDeps) {
+  constructor(replica: ReplicaPort, parts: ObjectReadsDeps) {
     this.#replica = replica;
     this.#parts = parts;
     this.queue = new ShardQueue(parts.slices, replica.shardId);
@@ -85,7 +85,7 @@ export class Reads {
 
   /** A linearizable read. If `object` is given and has expired, the read waits for the expiry to be processed. */
   async read<T>(
-    work: GatedActivity,
+    work: ActivityKind,
     options: ObjectCallOptions,
     read: (machine: ShardMachine) => T,
     object?: CallTarget,
@@ -118,13 +118,13 @@ export class Reads {
     return this.#query("query", query, arrivedMs);
   }
 
-  #checkReadable(work: GatedActivity): void {
+  #checkReadable(work: ActivityKind): void {
     this.#replica.checkReadable();
-    checkStillRuns(work, this.#replica.machine);
+    checkMayStillRun(work, this.#replica.machine);
   }
 
   #query(
-    work: GatedActivity,
+    work: ActivityKind,
     { call, method, isDecided }: AdmittedCall,
     arrivedMs = this.#replica.env.now(),
   ): ObjectAnswer {
@@ -132,11 +132,12 @@ export class Reads {
     const { application, admission, counters } = this.#parts;
     const startMs = env.now();
     const stored = machine.find(call.type, call.key);
-    if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
+    if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation)
+      throw objectRemovedError(call);
     let made: StateContainer | undefined;
-    const state = (): StateContainer => (made ??= stateOf(stored, method.definition, machine.level));
+    const state = (): StateContainer => (made ??= stateForDefinition(stored, method.definition, machine.level));
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
-    checkNotTooNew(work, stored, method.definition);
+    checkObjectNotTooNew(work, stored, method.definition);
     if (!isDecided) admission.demand(call, method, state);
     const { damagedReads } = machine;
     const { answer } = application.run(method, call, subject);
@@ -149,11 +150,11 @@ export class Reads {
       this.hot ??= { objects: new HotObjects(), queue: new ShardQueue(this.#parts.slices, shardId) };
       this.hot.objects.charge(call, endMs - startMs, endMs);
     }
-    if (isSlow(endMs - startMs, endMs - arrivedMs)) {
+    if (isSlowCall(endMs - startMs, endMs - arrivedMs)) {
       const times = { waitMs: Math.round(startMs - arrivedMs), runMs: Math.round(endMs - startMs) };
       application.slowCalls.log({ shardId, type: call.type, key: call.key, method: method.name, ...times }, endMs);
     }
-    const result = resultOf(answer, machine.index);
+    const result = callResultOfAnswer(answer, machine.index);
     if (result instanceof OpError) throw result;
     return result;
   }
@@ -189,7 +190,7 @@ export class Reads {
     const all: string[] = [];
     for (let after = first; ; ) {
       const range = { type, after, limit: Math.min(limit, LIMITS.objectListMax) - all.length };
-      const page = (machine: ShardMachine) => keyPage(machine, range, this.leftOut("keys", type));
+      const page = (machine: ShardMachine) => readKeyPage(machine, range, this.leftOut("keys", type));
       const { keys, next } = await this.read("keys", options, page);
       all.push(...keys);
       if (next === undefined) return all;
@@ -247,12 +248,13 @@ export class Reads {
     const { admission, splitCalls } = this.#parts;
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
-    if (isOperationCall(call) && call.name === "changes") return watchChanges(this.#replica, call.args, options);
-    const followed = isOperationCall(call) && call.name === "follow" ? OPERATIONS.follow.parse(call.args) : undefined;
+    if (isShardOperationCall(call) && call.name === "changes") return watchChanges(this.#replica, call.args, options);
+    const followed =
+      isShardOperationCall(call) && call.name === "follow" ? SHARD_OPERATIONS.follow.parse(call.args) : undefined;
     const here = (left: ObjectWatchOptions): Values =>
       followed === undefined ? this.#watchQuery(call, left) : this.#watchEnd(followed, call, left);
     if (mayRun("watch", this.#replica.machine)) return here(options);
-    if (isOperationCall(call) && followed === undefined) throw admission.unknownType(call.type, call.name);
+    if (isShardOperationCall(call) && followed === undefined) throw admission.unknownType(call.type, call.name);
     return splitCalls.watch(call, (followed ?? call).key, options, here);
   }
 
@@ -301,16 +303,16 @@ export class Reads {
     return this.#replica.watch((machine) => {
       // Send nothing while the shard is frozen for a split. The watch continues on a child shard, and the value would
       // have a log index that the child has not reached.
-      if (verdictOf("watch", machine) === "waits") return UNCHANGED;
+      if (activityVerdictOf("watch", machine) === "waits") return WATCH_ANSWER_UNCHANGED;
       // After a split this throws, and the client opens the watch again, on the child shard if it knows the child.
-      checkStillRuns("watch", machine);
+      checkMayStillRun("watch", machine);
       const revision = machine.find(type, key)?.revision ?? 0;
-      if (revision === seen) return UNCHANGED;
+      if (revision === seen) return WATCH_ANSWER_UNCHANGED;
       // If the object has expired, request that its expiry is processed, and send nothing yet. Processing the expiry
       // changes the state, after which this callback runs again.
       if (expiry.blocksNow("watch", object)) {
         expiry.hurry(object);
-        return UNCHANGED;
+        return WATCH_ANSWER_UNCHANGED;
       }
       seen = revision;
       return encodeWatchAnswer(answer(machine));

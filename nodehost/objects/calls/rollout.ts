@@ -9,7 +9,7 @@
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import type { Env } from "../../../shared/env/env.js";
-import { detailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, invalidArgumentWithReason, OpError } from "../../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
@@ -84,7 +84,10 @@ export class RolloutDetector {
     const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
     if (survey.names.size === 0) return unknown;
     if (address === undefined)
-      return invalidArgumentWithReason("unknownEverywhere", detailOf(unknown) + STABLE_ERROR_PHRASES.unknownEverywhere);
+      return invalidArgumentWithReason(
+        "unknownEverywhere",
+        errorDetailOf(unknown) + STABLE_ERROR_PHRASES.unknownEverywhere,
+      );
     const detail = `${STABLE_ERROR_PHRASES.deploying}: ${address} has ${unknown.what}, and this host does not`;
     return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }

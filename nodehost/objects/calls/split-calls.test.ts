@@ -1,8 +1,8 @@
 /** The steps of a split, and what becomes of calls, messages and effects while it runs and afterwards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { hasReason } from "../../../shared/errors.js";
-import { operationCall } from "../../../shared/objects/operations.js";
+import { hasErrorReason } from "../../../shared/errors.js";
+import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { type ObjectCall, stripBrowserPrefix } from "../../../shared/objects/port.js";
 import { ELSEWHERE, SplitShards } from "../../../test/kit/split-shards.js";
 import { defineObject, encodeValue, objectApp } from "../../objects.js";
@@ -10,8 +10,8 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { KeyspaceMeter } from "../metrics/keyspace-meter.js";
 import { objectMetrics } from "../metrics/object-metrics.js";
-import { levelEntry, messagesEntry, rewindEntry } from "../state/entry.js";
-import { FROZEN_SHARD_RESULT, freezeEntry, retireEntry, thawEntry } from "../state/split.js";
+import { featureLevelEntry, messagesEntry, rewindReceivedNumberEntry } from "../state/entry.js";
+import { encodeFreezeEntry, encodeRetireEntry, encodeThawEntry, FROZEN_SHARD_RESULT } from "../state/split.js";
 import { plainMessage } from "../state/task.js";
 
 const INVALID = { code: "DL_ERR_INVALID_OPERATION" };
@@ -19,7 +19,7 @@ const CHILDREN = [
   { shardId: 2, firstSlot: 0 },
   { shardId: 3, firstSlot: 8_192 },
 ];
-const wasSplit = (error: unknown): boolean => hasReason(error, "wasSplit");
+const wasSplit = (error: unknown): boolean => hasErrorReason(error, "wasSplit");
 
 function lists() {
   /** Each ends one attempt of the effect. */
@@ -78,9 +78,9 @@ test("neither a paused copy nor a shard below feature level 4 is frozen", async 
   shards.level = 4;
   const machine = shards.machine();
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }]);
-  for (const cmd of [levelEntry(4), messagesEntry(0, [{ ...messageOf("x"), number: 1 }])]) apply(cmd);
+  for (const cmd of [featureLevelEntry(4), messagesEntry(0, [{ ...messageOf("x"), number: 1 }])]) apply(cmd);
   await assert.rejects(shards.operate(1, "freeze", { splitId: 1 }), INVALID);
-  apply(freezeEntry(1, 1));
+  apply(encodeFreezeEntry(1, 1));
   assert.equal(machine.isFrozen, false);
 });
 
@@ -120,7 +120,7 @@ test("a call that is repeated at any ancestor runs once, and listings of an ance
     () => shards.operate(1, "failing", {}),
     () => shards.operate(1, "status", undefined),
     () => shards.operate(1, "import", { records: [], replace: false }),
-    () => shards.operate(1, "deliver", rewindEntry(9, 1, 0)),
+    () => shards.operate(1, "deliver", rewindReceivedNumberEntry(9, 1, 0)),
   ];
   for (const listing of listings) await assert.rejects(listing, wasSplit);
 });
@@ -147,7 +147,10 @@ test("a forwarded call keeps its caller and its checks, and never becomes an ope
     { type: "@list", isFromServer: true, needsSchema: true },
     { type: "@list", isFromServer: false, needsSchema: false },
   ]);
-  const calls = [operationCall(1, "thaw", { splitId: 9 }), { ...operationCall(1, "caller", []), type: "@list" }];
+  const calls = [
+    encodeShardOperationCall(1, "thaw", { splitId: 9 }),
+    { ...encodeShardOperationCall(1, "caller", []), type: "@list" },
+  ];
   const ends: string[] = [];
   const [answer, fail] = [() => ends.push("answered"), () => ends.push("refused")];
   shards.replica(1).calls.callAll({ shardId: 1, calls, timeoutMs: 100, answer, fail, lookUp: async () => {} });
@@ -163,7 +166,7 @@ test("a delivery that the freeze overtakes is refused, and later messages wait f
   // The inbox has found the shard open, and the entry is applied after the freeze.
   shards.onTheWay = (call) => {
     const machine = shards.machine();
-    const freeze = () => machine.update([{ index: machine.index + 1, cmd: freezeEntry(1, 1) }]);
+    const freeze = () => machine.update([{ index: machine.index + 1, cmd: encodeFreezeEntry(1, 1) }]);
     if (!machine.isFrozen) queueMicrotask(freeze);
     return call;
   };
@@ -187,7 +190,7 @@ test("a frozen shard delivers its messages to itself, even if it must rewind the
   await shards.world.run(100);
   const told = shards.send("a", "tell", ["a", "new"]);
   await shards.world.when("the message is sent", () => machine.outbox.all.size > 0);
-  apply(freezeEntry(1, 1));
+  apply(encodeFreezeEntry(1, 1));
   await shards.world.until(told);
   await shards.split(1);
   await shards.world.run(10_000);
@@ -248,25 +251,34 @@ test("metrics show how long a shard is frozen, and count each object once", asyn
 
 test("the steps and the state of a split have these bytes", async () => {
   const { shards } = lists();
-  const steps = [thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
+  const steps = [encodeThawEntry(1), encodeFreezeEntry(2, 1), encodeRetireEntry({ splitId: 2, children: CHILDREN })];
   const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
   assert.deepEqual(steps.map(hex), ["011b01", "011a0201", "011c02020200038040"]);
   const machine = shards.machine();
-  machine.update([levelEntry(4), ...steps].map((cmd, at) => ({ index: at + 1, cmd })));
+  machine.update([featureLevelEntry(4), ...steps].map((cmd, at) => ({ index: at + 1, cmd })));
   assert.equal(
     (await shards.snapshot()).map(hex).join(""),
     "1c00000005040000000000000400000000000000000203000300020200038040",
   );
-  assert.deepEqual(machine.update([{ index: 5, cmd: rewindEntry(9, 1, 0) }]), [FROZEN_SHARD_RESULT]);
+  assert.deepEqual(machine.update([{ index: 5, cmd: rewindReceivedNumberEntry(9, 1, 0) }]), [FROZEN_SHARD_RESULT]);
 });
 
 test("damaged steps never stop a replica, and leave a state that snapshots hold", async () => {
-  const steps = [freezeEntry(1, 1), thawEntry(1), freezeEntry(2, 1), retireEntry({ splitId: 2, children: CHILDREN })];
+  const steps = [
+    encodeFreezeEntry(1, 1),
+    encodeThawEntry(1),
+    encodeFreezeEntry(2, 1),
+    encodeRetireEntry({ splitId: 2, children: CHILDREN }),
+  ];
   const random = seededRandom(1);
   const damaged = (cmd: Uint8Array): Uint8Array =>
     Uint8Array.from(cmd, (byte, at) => (at > 1 && random.int(6) === 0 ? random.int(2) * random.int(256) : byte));
   for (let round = 0; round < 200; round++) {
     const entries = steps.map((cmd) => damaged(round % 5 === 0 ? cmd.subarray(0, 2 + random.int(cmd.length)) : cmd));
-    assert.deepEqual(await checkStateMachine(objectApp("t", []), [levelEntry(4), ...entries]), [], `round ${round}`);
+    assert.deepEqual(
+      await checkStateMachine(objectApp("t", []), [featureLevelEntry(4), ...entries]),
+      [],
+      `round ${round}`,
+    );
   }
 });

@@ -9,10 +9,10 @@
  */
 
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import {
   BROWSER_TYPE_PREFIX,
-  isOperationCall,
+  isShardOperationCall,
   type ObjectAnswer,
   type ObjectCall,
   type ObjectWatchOptions,
@@ -21,11 +21,11 @@ import {
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { type GatedActivity, verdictOf } from "../run/gate.js";
-import { CALL_TIMEOUT_MS, type ReplicaPort, splitError } from "../run/replica-port.js";
+import { type ActivityKind, activityVerdictOf } from "../run/gate.js";
+import { CALL_TIMEOUT_MS, type ReplicaPort, shardWasSplitError } from "../run/replica-port.js";
 import { WaitingCalls } from "../run/waits.js";
 import { shardStateOf } from "../state/shard-state.js";
-import { childOf } from "../state/split.js";
+import { childShardForKey } from "../state/split.js";
 
 /** Calls wait here for only one event: the next change of the shard's state. This is the name of that event. */
 const NEXT_STATE = "";
@@ -34,7 +34,7 @@ type Query = Omit<ObjectCall, "shardId">;
 type Values = AsyncIterable<WatchedValue<unknown>>;
 
 /** Makes the calls of a shard wait while it is being split, and afterwards forwards them to its child shards. */
-export class SplitCalls {
+export class SplitCallForwarder {
   readonly #replica: ReplicaPort;
   readonly #waits: WaitingCalls;
   #frozenSinceMs: number | undefined;
@@ -71,10 +71,10 @@ export class SplitCalls {
    * Waits until the split no longer makes this kind of request wait. Resolves to the options, with the timeout that
    * remains.
    */
-  async wait<Options extends CallOptions>(work: GatedActivity, given: Options, calls = 1): Promise<Options> {
+  async wait<Options extends CallOptions>(work: ActivityKind, given: Options, calls = 1): Promise<Options> {
     const { machine, shardId } = this.#replica;
     let options = given;
-    while (verdictOf(work, machine) === "waits")
+    while (activityVerdictOf(work, machine) === "waits")
       options = await this.#waits.add(NEXT_STATE, `shard ${shardId} is being split`, options, calls);
     return options;
   }
@@ -89,7 +89,7 @@ export class SplitCalls {
     { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions,
   ): Promise<ObjectAnswer> {
     const { machine, peers } = this.#replica;
-    const sent = { ...this.#forChild(call), shardId: childOf(machine.split, key) };
+    const sent = { ...this.#forChild(call), shardId: childShardForKey(machine.split, key) };
     try {
       const { value, refusal, index } = await peers.call(sent, signal ? { timeoutMs, signal } : { timeoutMs });
       return refusal === undefined ? { value, index } : { value, refusal, index };
@@ -109,12 +109,16 @@ export class SplitCalls {
     const { machine, peers, shardId } = this.#replica;
     return lazyWatch(given.signal, async (signal) => {
       const options = await this.wait("watch", { ...given, signal });
-      if (verdictOf("watch", machine) !== "forwarded") return here(options);
-      if (peers.watch === undefined) throw splitError(shardId);
+      if (activityVerdictOf("watch", machine) !== "forwarded") return here(options);
+      if (peers.watch === undefined) throw shardWasSplitError(shardId);
       // The first value is a linearizable read of the child, so it is not older than any value that the reader has
       // seen.
       const limit = { timeoutMs: options.timeoutMs ?? CALL_TIMEOUT_MS, signal };
-      return peers.watch(childOf(machine.split, key), encodeWatchQuery({ ...this.#forChild(query, true), key }), limit);
+      return peers.watch(
+        childShardForKey(machine.split, key),
+        encodeWatchQuery({ ...this.#forChild(query, true), key }),
+        limit,
+      );
     });
   }
 
@@ -123,16 +127,17 @@ export class SplitCalls {
    */
   #forChild(call: Query, isWatch = false): Query {
     const { type, key, name, args, id, caller, needsSchema, needsAuthorize = false } = call;
-    if (stripBrowserPrefix(type) !== undefined) throw invalid(`there is no type of objects ${JSON.stringify(type)}`);
+    if (stripBrowserPrefix(type) !== undefined)
+      throw invalidArgument(`there is no type of objects ${JSON.stringify(type)}`);
     // Do not forward an empty caller name. On the wire, an empty name looks like a missing name, and `authorize` may
     // trust a caller without a name.
-    if (caller === "") throw splitError(this.#replica.shardId);
+    if (caller === "") throw shardWasSplitError(this.#replica.shardId);
     const plain = { type, key, name, args, id, caller, needsSchema };
     if (needsAuthorize) return { ...plain, type: BROWSER_TYPE_PREFIX + type };
     // Without TLS, a host trusts the caller's name only in a call with `BROWSER_TYPE_PREFIX`. So a call that has a
     // caller gets that prefix where possible. A watch that needs schemas can have the prefix only if it comes from a
     // browser client, which is handled above. Any other such watch has got its caller's name from a certificate.
-    const hasForm = !(isWatch && needsSchema === true) && (!isOperationCall(call) || name === "follow");
+    const hasForm = !(isWatch && needsSchema === true) && (!isShardOperationCall(call) || name === "follow");
     const isMarked = caller !== undefined && hasForm;
     return isMarked ? { ...plain, type: BROWSER_TYPE_PREFIX + type, isFromServer: true } : plain;
   }

@@ -5,28 +5,28 @@
 
 import { setMaxListeners } from "node:events";
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
-import { handleOf } from "../../../shared/objects/handle.js";
+import { createObjectHandle } from "../../../shared/objects/handle.js";
 import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { EFFECT_TRACER } from "../../../shared/objects/tracing.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, failure, NO_ANSWER } from "../run/application.js";
+import { type Application, EMPTY_ANSWER, failedAnswer } from "../run/application.js";
 import type { EffectAttemptScope } from "../run/effect-scope.js";
-import type { Failures } from "../run/failures.js";
-import { reasonOf } from "../run/failures.js";
+import type { FailureRecorder } from "../run/failures.js";
+import { ownErrorMessageOf } from "../run/failures.js";
 import { storedVersionOfTask } from "../run/method.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { FinalFailure } from "../state/given-up.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { type Completion, CompletionKind, effectNameOfTask, unknownOutcome } from "../state/task.js";
+import { type Completion, CompletionKind, effectNameOfTask, unknownCompletion } from "../state/task.js";
 import { type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
 import type { EffectObjectCalls } from "./inside-calls.js";
-import { encodeResult, refusalAnswer } from "./result.js";
+import { encodeEffectResult, refusalAnswer } from "./result.js";
 
 /**
  * If a call of an effect's `run` takes this long to return its promise, it has blocked the event loop for that time.
@@ -35,7 +35,7 @@ import { encodeResult, refusalAnswer } from "./result.js";
 const BLOCKS_MS = 1_000;
 
 /** The parts of a replica that an attempt uses. */
-export interface AttemptDeps {
+export interface EffectAttemptDeps {
   readonly application: Application;
   readonly inside: Pick<EffectObjectCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
@@ -44,16 +44,16 @@ export interface AttemptDeps {
   keyspace?(): string | undefined;
   mark(task: EffectTask): void;
   /** Called when the attempt is blocking the event loop, or has just done so. */
-  onBlocks(attempt: Attempt): void;
+  onBlocks(attempt: RunningEffectAttempt): void;
   /**
    * Called when the attempt ends. `answer` is the result of this attempt. If `completion` is given, the whole effect is
    * over and is not retried, regardless of the answer.
    */
-  onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
+  onEnded(attempt: RunningEffectAttempt, answer: Answer, completion?: Completion): void;
 }
 
 /** One attempt of an effect: a single call of the application's `run`, with its timeout and abort signal. */
-export class Attempt implements EffectAttemptScope {
+export class RunningEffectAttempt implements EffectAttemptScope {
   readonly task: EffectTask;
   readonly effect: EffectDefinition;
   /** The number of this attempt, starting at 1. */
@@ -62,7 +62,7 @@ export class Attempt implements EffectAttemptScope {
   state: "claimed" | "running" | "ended" = "claimed";
   /** The pause that `run` has asked for with `RetryAfter`; 0 if it has not. */
   retryAfterMs = 0;
-  readonly #parts: AttemptDeps;
+  readonly #parts: EffectAttemptDeps;
   #timer: TimerHandle | undefined;
   #isInCall = false;
   /** The controller of the attempt's signal. Created lazily, because it costs more than the rest of an attempt. */
@@ -76,7 +76,7 @@ export class Attempt implements EffectAttemptScope {
    */
   #foreign: Set<string> | undefined;
 
-  constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: AttemptDeps) {
+  constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: EffectAttemptDeps) {
     this.task = task;
     this.effect = effect;
     this.number = task.attempts + 1;
@@ -106,7 +106,7 @@ export class Attempt implements EffectAttemptScope {
     this.state = "running";
     this.#timer = (options.timers ?? this.#parts.timers).after(timeoutMs, () => {
       const text = `${this.what} has not ended within ${timeoutMs} ms`;
-      this.#end(failure(text));
+      this.#end(failedAnswer(text));
       this.abort(text, "TimeoutError");
     });
     const call = async () => await run(this.#context(), ...(decodeValue(this.task.args) as never[]));
@@ -191,9 +191,9 @@ export class Attempt implements EffectAttemptScope {
     const { scopes } = application.effects.options;
     const name = isObjectDefinition(type) ? type.name : type;
     if (typeof name !== "string" || name === "")
-      throw invalid("the first argument of object() must be a definition, or the name of a type");
+      throw invalidArgument("the first argument of object() must be a definition, or the name of a type");
     const options = inside.optionsOf(given);
-    return handleOf(name, key, {
+    return createObjectHandle(name, key, {
       call: async (message) => {
         const call = () => inside.call(message, this.task, this.#signal(), options);
         const answer = await (scopes === undefined ? call() : scopes.leave(call));
@@ -201,7 +201,7 @@ export class Attempt implements EffectAttemptScope {
         return answer;
       },
       watch: () => {
-        throw invalid("an effect cannot watch a query: call the query instead");
+        throw invalidArgument("an effect cannot watch a query: call the query instead");
       },
     });
   }
@@ -210,20 +210,20 @@ export class Attempt implements EffectAttemptScope {
     if (this.state !== "running") return;
     // Without a `done` handler, the result is not stored, so it may be anything, such as the Response of `fetch`.
     if (this.effect.done === undefined) {
-      this.#end(NO_ANSWER, NO_ANSWER);
+      this.#end(EMPTY_ANSWER, EMPTY_ANSWER);
       return;
     }
     try {
       const answer = {
         kind: AnswerKind.Returned,
         code: "",
-        value: encodeResult(value, this.what, this.#parts.machine.level),
+        value: encodeEffectResult(value, this.what, this.#parts.machine.level),
       };
       this.#end(answer, answer);
     } catch (error) {
       // Do not retry: the effect has happened, and another attempt would return an equally unstorable result.
-      const answer = failure(reasonOf(error));
-      this.#end(answer, unknownOutcome("result", answer.code));
+      const answer = failedAnswer(ownErrorMessageOf(error));
+      this.#end(answer, unknownCompletion("result", answer.code));
     }
   }
 
@@ -240,7 +240,7 @@ export class Attempt implements EffectAttemptScope {
   #handleRetrySignal(error: unknown): Completion | undefined {
     try {
       if (isRetryAfter(error)) this.retryAfterMs = error.ms;
-      return isGiveUp(error) ? unknownOutcome("gave-up", failure(String(error.message)).code) : undefined;
+      return isGiveUp(error) ? unknownCompletion("gave-up", failedAnswer(String(error.message)).code) : undefined;
     } catch {
       // A value that cannot be read is an ordinary failure.
       return undefined;
@@ -250,12 +250,12 @@ export class Attempt implements EffectAttemptScope {
   #answerTo(error: unknown): Answer {
     try {
       if (isRefusal(error) && this.#foreign?.has(error.code) === true) {
-        return failure(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
+        return failedAnswer(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
       const { application, machine } = this.#parts;
       return refusalAnswer(error, machine.level) ?? application.failed(error, this.what, this.key, { logs: false });
     } catch {
-      return failure(`${this.what} has thrown a value that cannot be read`);
+      return failedAnswer(`${this.what} has thrown a value that cannot be read`);
     }
   }
 
@@ -275,7 +275,7 @@ export interface FailedAttempt {
 
 /** Passes the error of a failed effect attempt to the application's `onError` handler. */
 export function reportFailedAttempt(
-  failures: Failures,
+  failures: FailureRecorder,
   { task, attempt, answer }: FailedAttempt,
   isFinal: boolean,
 ): void {
@@ -290,7 +290,7 @@ export function reportFailedAttempt(
  */
 export function giveUpEffect(
   replica: ReplicaPort,
-  failures: Failures,
+  failures: FailureRecorder,
   { task, attempt, answer }: FailedAttempt,
   { kind, code }: Completion,
 ): FinalFailure | undefined {

@@ -12,9 +12,9 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { rewriteSnapshotForRestore } from "../admin/backup.js";
-import { EffectHost } from "../run/effect-host.js";
+import { EffectLimiter } from "../run/effect-host.js";
 import { EffectBudget } from "../state/effect-budget.js";
-import { effectsEntry } from "../state/task-changes.js";
+import { encodeEffectsEntry } from "../state/task-changes.js";
 
 type Run = (context: EffectContext, value: unknown) => unknown;
 const never = (): Promise<never> => new Promise(() => {});
@@ -253,13 +253,13 @@ test("above the budget of a shard, large objects are refused first, then large e
 });
 
 test("an effect that keeps failing writes few lines to the log, and says how many it left out", () => {
-  const host = new EffectHost({});
+  const host = new EffectLimiter({});
   const lines = Array.from({ length: 100 }, () => host.takeLogLine("a", 0)).filter((line) => line !== undefined);
   assert.deepEqual([lines.length, host.takeLogLine("b", 0), host.takeLogLine("a", 10_000)], [20, 0, 80]);
 });
 
 test("a host has a bound over all effects, and wakes the shard that has waited longest first", () => {
-  const host = new EffectHost({ max: 2 });
+  const host = new EffectLimiter({ max: 2 });
   const woken: string[] = [];
   const [a, b] = [{ wake: () => void woken.push("a") }, { wake: () => void woken.push("b") }];
   for (const shard of [a, b]) host.setWaiting(shard, true);
@@ -332,7 +332,7 @@ test("an attempt that another replica takes over is aborted, and the new one is 
   await shards.world.run(100);
   const machine = shards.machine();
   const reports = [{ id: 1, attempt: 1, retry: { dueMs: 1, error: "silent" } }];
-  const cmd = effectsEntry({ replicaId: 2, claims: [{ id: 1, attempt: 2 }], reports });
+  const cmd = encodeEffectsEntry({ replicaId: 2, claims: [{ id: 1, attempt: 2 }], reports });
   for (let beats = 0; beats < 10; beats++) {
     machine.update([{ index: machine.index + 1, cmd }]);
     await shards.world.run(2_000);

@@ -12,13 +12,13 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readSnapshotInventory, rewriteSnapshotForRestore } from "../admin/backup.js";
 import { DiskObjectMachine } from "../state/disk-machine.js";
-import { levelEntry } from "../state/entry.js";
+import { featureLevelEntry } from "../state/entry.js";
 import { forgetGivenUpEntry, GivenUpEffects } from "../state/given-up.js";
 import { ObjectMachine } from "../state/machine.js";
-import { readHead } from "../state/snapshot.js";
+import { readSnapshotHead } from "../state/snapshot.js";
 import { TaskKind } from "../state/task.js";
-import { effectsEntry } from "../state/task-changes.js";
-import { SlotCache } from "../table/slot-cache.js";
+import { encodeEffectsEntry } from "../state/task-changes.js";
+import { TableCache } from "../table/slot-cache.js";
 
 const ENDS: Readonly<Record<string, () => unknown>> = {
   attempts: () => Promise.reject(new Error("x".repeat(900), { cause: { message: "root", code: "EROOT" } })),
@@ -116,7 +116,10 @@ test("an operator clears the list without dropping effects that are still retrie
 test("below feature level 4 the log and the snapshot hold nothing of it", async () => {
   const shards = await shardsWith(3, ["a", "work", "refused"]);
   const [chunk = new Uint8Array()] = await shards.snapshot();
-  assert.deepEqual([readHead(new ValueReader(chunk.subarray(4))).givenUp.length, await keysOf(shards)], [0, undefined]);
+  assert.deepEqual(
+    [readSnapshotHead(new ValueReader(chunk.subarray(4))).givenUp.length, await keysOf(shards)],
+    [0, undefined],
+  );
   assert.equal(shards.application().failures.recent([1])[0]?.givenUp, "refused");
 });
 
@@ -141,7 +144,7 @@ test("a flood of one effect stays within both limits, and pushes out no other", 
 
 test("on disk the list is the same after each start, and a repeated report is listed once", async (t) => {
   const shards = await shardsWith(4, ...["a", "b", "c"].map((key): [string, string, string] => [key, "work", "hangs"]));
-  const options = { cache: new SlotCache(1e6), directory: await tempDir() };
+  const options = { cache: new TableCache(1e6), directory: await tempDir() };
   const { signal } = new AbortController();
   const reopen = async (old?: DiskObjectMachine): Promise<DiskObjectMachine> => {
     await old?.close();
@@ -155,7 +158,7 @@ test("on disk the list is the same after each start, and a repeated report is li
   const memory = shards.machine();
   const givenUp = { timeMs: shards.now, reason: "attempts", error: "down" };
   const [a, b, c] = [...memory.tasks.all.keys()].map((id) => () => {
-    return effectsEntry({ replicaId: 1, claims: [], reports: [{ id, attempt: 1, givenUp }] });
+    return encodeEffectsEntry({ replicaId: 1, claims: [], reports: [{ id, attempt: 1, givenUp }] });
   });
   const counts: number[] = [];
   for (const entryOf of [b, b, a, () => forgetGivenUpEntry(memory.givenUp.stored.slice(1)), c]) {
@@ -171,11 +174,11 @@ test("on disk the list is the same after each start, and a repeated report is li
 
 test("damaged entries do not make the machine throw", () => {
   const machine = new ObjectMachine(1, new Map());
-  machine.update([{ index: 1, cmd: levelEntry(4) }]);
+  machine.update([{ index: 1, cmd: featureLevelEntry(4) }]);
   const report = { id: 1, attempt: 1, givenUp: { timeMs: 1, reason: "", error: "" } };
   const heads = [
     forgetGivenUpEntry([]).subarray(0, 2),
-    effectsEntry({ replicaId: 1, claims: [], reports: [report] }).subarray(0, 8),
+    encodeEffectsEntry({ replicaId: 1, claims: [], reports: [report] }).subarray(0, 8),
   ];
   const applies = (head: Uint8Array, rest: Uint8Array) =>
     machine.update([{ index: machine.index + 1, cmd: Buffer.concat([head, rest]) }]).length === 1;

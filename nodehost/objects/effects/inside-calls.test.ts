@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { isOpError } from "../../../shared/errors.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { EffectContext } from "../../../shared/objects/definition.js";
-import { readMessage } from "../../../shared/objects/message.js";
-import { OPERATIONS, operationCall } from "../../../shared/objects/operations.js";
+import { readObjectMessage } from "../../../shared/objects/message.js";
+import { encodeShardOperationCall, SHARD_OPERATIONS } from "../../../shared/objects/operations.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
@@ -80,17 +80,17 @@ test("a call from another host keeps its origin, and its retry gets the answer f
 test("hosts of 0.3 read a call with an origin, theirs have none, and damaged ones are refused", () => {
   const message = { type: "chat", key: "a", name: "add", args: Uint8Array.of(1, 2) };
   const origin = { incarnation: 2 ** 40, taskId: 300 };
-  const { args } = operationCall(1, "inside", { ...message, origin });
-  assert.deepEqual(readMessage(new ValueReader(args)), message);
-  assert.deepEqual(OPERATIONS.inside.parse(args), { ...message, origin });
-  assert.equal(OPERATIONS.inside.parse(operationCall(1, "inside", message).args).origin, undefined);
-  assert.throws(() => OPERATIONS.inside.parse(args.subarray(0, -1)), { code: "DL_ERR_INVALID_ARGUMENT" });
+  const { args } = encodeShardOperationCall(1, "inside", { ...message, origin });
+  assert.deepEqual(readObjectMessage(new ValueReader(args)), message);
+  assert.deepEqual(SHARD_OPERATIONS.inside.parse(args), { ...message, origin });
+  assert.equal(SHARD_OPERATIONS.inside.parse(encodeShardOperationCall(1, "inside", message).args).origin, undefined);
+  assert.throws(() => SHARD_OPERATIONS.inside.parse(args.subarray(0, -1)), { code: "DL_ERR_INVALID_ARGUMENT" });
   const random = seededRandom(1);
   for (let i = 0; i < 2_000; i++) {
     const damaged = args.slice(0, 1 + random.int(args.length));
     damaged[random.int(damaged.length)] = random.int(256);
     try {
-      OPERATIONS.inside.parse(damaged);
+      SHARD_OPERATIONS.inside.parse(damaged);
     } catch (error) {
       assert.ok(isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT", String(error));
     }

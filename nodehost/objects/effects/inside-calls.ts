@@ -8,21 +8,21 @@
  * effect. Aborting the effect's attempt cannot ensure the invariant, because the call may already be in flight.
  */
 
-import { OptionCheck } from "../../../shared/access/option-check.js";
+import { IgnoredOptionWarner } from "../../../shared/access/option-check.js";
 import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { checkObjectOptions, type ObjectOptions } from "../../../shared/client/objects/object-options.js";
 import { pause } from "../../../shared/env/env.js";
-import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { errorDetailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { EffectCallMessage, Message } from "../../../shared/objects/message.js";
-import { operationCall } from "../../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { mayRun } from "../run/gate.js";
 import { CALL_TIMEOUT_MS, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { activeHold } from "../state/holds.js";
+import { activeBackupHold } from "../state/holds.js";
 import type { EffectTask } from "../state/task-store.js";
 
 const KEYSPACE_POLL_MS = 50;
@@ -57,7 +57,7 @@ interface Limit {
 export class EffectObjectCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
-  readonly #check = new OptionCheck("object() of an effect");
+  readonly #check = new IgnoredOptionWarner("object() of an effect");
   #ids: CallIdAllocator | undefined;
 
   constructor(replica: ReplicaPort, local: Local) {
@@ -82,7 +82,7 @@ export class EffectObjectCalls {
         if (value !== undefined) Reflect.set(options, name, Reflect.get(checkObjectOptions({ [name]: value }), name));
       } catch (error) {
         if (!isOpError(error)) throw error;
-        this.#check.ignores(`an option: ${detailOf(error)}`);
+        this.#check.ignores(`an option: ${errorDetailOf(error)}`);
       }
     }
     return options;
@@ -115,7 +115,7 @@ export class EffectObjectCalls {
     const { env } = this.#replica;
     const endMs = env.now() + limit.timeoutMs;
     const shardId = await this.#shardOf(message.key, endMs, limit.signal);
-    const { type, key, name, args } = operationCall(shardId, "inside", message);
+    const { type, key, name, args } = encodeShardOperationCall(shardId, "inside", message);
     const send = (id: CallId): Promise<ObjectAnswer> =>
       this.#send({ shardId, type, key, name, args, id }, endMs, limit.signal);
     this.#ids ??= new CallIdAllocator(
@@ -154,7 +154,7 @@ export class EffectObjectCalls {
   }
 
   get #isHeld(): boolean {
-    const hold = activeHold(this.#replica.machine.holds);
+    const hold = activeBackupHold(this.#replica.machine.holds);
     return hold !== undefined && hold.untilMs > shardTime(this.#replica);
   }
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { readRequeues } from "../run/unsent-requeues.js";
+import { parseInterruptedAttempts } from "../run/unsent-requeues.js";
 
 /** Less than a lease, and less than the first backoff. */
 const IMMEDIATE_MS = 950;
@@ -53,12 +53,13 @@ test("an attempt that is requeued without a quorum is reported after the next st
 test("a damaged file of attempts is refused, or read as attempts", () => {
   const random = seededRandom(1);
   const good = Buffer.from(JSON.stringify([[1, 2, 3, 4, "id"]]));
-  assert.deepEqual(readRequeues(good), [[1, 2, 3, 4, "id"]]);
+  assert.deepEqual(parseInterruptedAttempts(good), [[1, 2, 3, 4, "id"]]);
   for (let i = 0; i < 2_000; i++) {
     const bytes = Buffer.from(good);
     bytes[random.int(bytes.length)] = 32 + random.int(96);
     try {
-      for (const item of readRequeues(bytes)) assert.match(JSON.stringify(item), /^\[([1-9]\d*,){4}".*"\]$/);
+      for (const item of parseInterruptedAttempts(bytes))
+        assert.match(JSON.stringify(item), /^\[([1-9]\d*,){4}".*"\]$/);
     } catch (error) {
       if (!(error instanceof SyntaxError)) throw error;
     }

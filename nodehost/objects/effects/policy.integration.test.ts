@@ -9,8 +9,8 @@ import { HeldJobs } from "../../../test/sim/hosts/held-jobs.js";
 import { defineObject, GiveUp, RetryAfter } from "../../objects.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { EffectHost } from "../run/effect-host.js";
-import { backoffOf, pauseMs, retryAfterDueMs } from "../run/retry-delays.js";
+import { EffectLimiter } from "../run/effect-host.js";
+import { backoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
 
 const never = (): Promise<never> => new Promise(() => {});
 const down = (): Promise<never> => Promise.reject(new Error("down"));
@@ -75,7 +75,9 @@ test("jitter spreads every step of the backoff within its bounds, and never shor
     return [Math.min(...all), Math.max(...all)];
   };
   const backoff = backoffOf({ retry: { minMs: 10, maxMs: 48 } });
-  const steps = [0, 1, 2, 3, 5_000].map((failures) => range(() => pauseMs(backoff, failures, random)).join("-"));
+  const steps = [0, 1, 2, 3, 5_000].map((failures) =>
+    range(() => jitteredRetryDelayMs(backoff, failures, random)).join("-"),
+  );
   assert.deepEqual(steps, ["10-15", "20-30", "32-48", "32-48", "32-48"]);
   assert.equal(range(() => retryAfterDueMs(0, 99.5, random)).join("-"), "100-109");
   assert.ok(retryAfterDueMs(1, Number.MAX_VALUE, random) < 8.64e15);
@@ -145,7 +147,7 @@ test("concurrency bounds the attempts of a host over all its shards, and the oth
 });
 
 test("a shard that is busy with other effects still gets its turn of one with a concurrency", () => {
-  const host = new EffectHost({});
+  const host = new EffectLimiter({});
   const woken: string[] = [];
   const [busy, calm] = [{ wake: () => void woken.push("busy") }, { wake: () => void woken.push("calm") }];
   host.take("scarce", calm, 1);

@@ -8,11 +8,11 @@
  */
 import { types } from "node:util";
 import type { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { isBytes, isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { intendedRefusal } from "../../../shared/objects/refusal.js";
-import { DEPTH_MAX, PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
+import { PORTABLE_ENCODING, VALUE_DEPTH_MAX, ValueWriter } from "../../../shared/objects/value.js";
 import {
   formatPropertyPath,
   isDate,
@@ -20,11 +20,11 @@ import {
   isPlain,
   isSet,
   millisecondsOf,
-  type Plain,
+  type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { takeBytesWithinLimit } from "../run/context.js";
-import { ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
+import { ERROR_CHARS_MAX, ownErrorMessageOf, thrownValueText } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
@@ -35,7 +35,7 @@ const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
  * Encodes an effect's result. `what` names the effect, and `level` is the shard's feature level. Throws an error with
  * the path of any part that cannot be stored.
  */
-export function encodeResult(value: unknown, what: string, level: number): Uint8Array {
+export function encodeEffectResult(value: unknown, what: string, level: number): Uint8Array {
   return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax, level);
 }
 
@@ -57,7 +57,7 @@ export function refusalAnswer(error: unknown, level: number): Answer | undefined
     return {
       kind: AnswerKind.Refused,
       code,
-      value: encode({ notStored: truncateText(reasonOf(cause), ERROR_CHARS_MAX) }),
+      value: encode({ notStored: truncateText(ownErrorMessageOf(cause), ERROR_CHARS_MAX) }),
     };
   }
 }
@@ -65,9 +65,9 @@ export function refusalAnswer(error: unknown, level: number): Answer | undefined
 function encodeData(value: unknown, what: string, bytesMax: number, level: number): Uint8Array {
   const writer = new ValueWriter(2 * bytesMax);
   try {
-    writer.begin(what, PORTABLE, level).value(value);
+    writer.begin(what, PORTABLE_ENCODING, level).value(value);
   } catch {
-    writer.begin(what, PORTABLE, level).value(new DataCopier(what, bytesMax).copy(value, false));
+    writer.begin(what, PORTABLE_ENCODING, level).value(new DataCopier(what, bytesMax).copy(value, false));
   }
   return takeBytesWithinLimit(bytesMax, writer);
 }
@@ -103,7 +103,8 @@ class DataCopier {
     if (typeof value !== "object" || value === null || isBytes(value)) return value;
     if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? null : value;
     if (this.#owners.includes(value)) throw this.#refusal("refers to a value that contains it, which is a cycle");
-    if (this.#owners.length > 2 * DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels`);
+    if (this.#owners.length > 2 * VALUE_DEPTH_MAX)
+      throw this.#refusal(`is nested deeper than ${VALUE_DEPTH_MAX} levels`);
     this.#owners.push(value);
     const copy = this.#object(value, inInstance);
     this.#owners.pop();
@@ -132,7 +133,7 @@ class DataCopier {
     if (types.isBoxedPrimitive(value)) return this.copy(value.valueOf(), true);
     const json = has(value, "toJSON") ? this.#jsonOf(value) : value;
     if (json !== value && !isPlain(json)) return this.copy(json, true);
-    const entries = json === value ? dataOf(value) : Object.entries(json as Plain);
+    const entries = json === value ? dataOf(value) : Object.entries(json as PlainObject);
     return this.#record(
       entries.filter(([key, item]) => !isClient(key, item) && !isRequest(key, item)),
       true,
@@ -143,7 +144,7 @@ class DataCopier {
     try {
       return (value as { toJSON(key: string): unknown }).toJSON(String(this.#path.at(-1) ?? ""));
     } catch (error) {
-      throw this.#refusal(`has a toJSON that throws ${truncateText(textOf(error), 200)}`);
+      throw this.#refusal(`has a toJSON that throws ${truncateText(thrownValueText(error), 200)}`);
     }
   }
 
@@ -153,7 +154,7 @@ class DataCopier {
     return items;
   }
 
-  #record(entries: readonly (readonly [string, unknown])[], inInstance: boolean): Plain {
+  #record(entries: readonly (readonly [string, unknown])[], inInstance: boolean): PlainObject {
     const kept = inInstance ? entries.filter(([, item]) => !isCode(item)) : entries;
     return Object.fromEntries(kept.map(([key, item]) => [key, this.#part(key, item, inInstance)]));
   }
@@ -167,7 +168,7 @@ class DataCopier {
 
   #refusal(reason: string): OpError {
     const place = this.#path.length === 0 ? "" : `: the value at ${formatPropertyPath(this.#path)}`;
-    return invalid(`${this.#what}${place} ${reason}: return only the data that you need`);
+    return invalidArgument(`${this.#what}${place} ${reason}: return only the data that you need`);
   }
 }
 

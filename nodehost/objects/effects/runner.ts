@@ -22,27 +22,38 @@ import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
 import { truncateText } from "../../../shared/text/thrown.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { failure } from "../run/application.js";
+import { failedAnswer } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
-import type { EffectHost } from "../run/effect-host.js";
-import { INHERITED_EXTRA_MS, LEASE_MS } from "../run/effect-host.js";
+import type { EffectLimiter } from "../run/effect-host.js";
+import { EFFECT_LEASE_MS, SPLIT_LEASE_EXTRA_MS } from "../run/effect-host.js";
 import { readTaskError } from "../run/failures.js";
-import { taskVersionBlockReason, verdictOf } from "../run/gate.js";
+import { activityVerdictOf, taskTooNewReason } from "../run/gate.js";
 import type { MethodCounters } from "../run/method-counters.js";
-import { commit, frozenError, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { backoffOf, pauseMs, retryAfterDueMs } from "../run/retry-delays.js";
+import {
+  commitEntry,
+  INTERNAL_REQUEST_OPTIONS,
+  type ReplicaPort,
+  shardFrozenError,
+  shardTime,
+} from "../run/replica-port.js";
+import { backoffOf, jitteredRetryDelayMs, retryAfterDueMs } from "../run/retry-delays.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import type { Requeue, UnsentRequeues } from "../run/unsent-requeues.js";
+import type { InterruptedAttempt, InterruptedAttemptsFile } from "../run/unsent-requeues.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isInheritedReplicaId } from "../state/split.js";
-import { type Completion, CompletionKind, effectNameOfTask, TaskKind, unknownOutcome } from "../state/task.js";
-import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
-import { AWAITS_VERSION_MS, type EffectTask, qualifiedEffectName, qualifiedMethodName } from "../state/task-store.js";
-import { sendToChildren } from "../tasks/inherited-attempts.js";
-import { Attempt, type AttemptDeps, giveUpEffect, reportFailedAttempt } from "./attempt.js";
+import { type Completion, CompletionKind, effectNameOfTask, TaskKind, unknownCompletion } from "../state/task.js";
+import { type AttemptClaim, type AttemptReport, encodeEffectsEntry } from "../state/task-changes.js";
+import {
+  AWAITS_VERSION_DUE_MS,
+  type EffectTask,
+  qualifiedEffectName,
+  qualifiedMethodName,
+} from "../state/task-store.js";
+import { sendAttemptsToChildShards } from "../tasks/inherited-attempts.js";
+import { type EffectAttemptDeps, giveUpEffect, RunningEffectAttempt, reportFailedAttempt } from "./attempt.js";
 import { EffectQueue, type EffectStarter } from "./queue.js";
-import { StallWatch } from "./stalls.js";
+import { EffectStallDetector } from "./stalls.js";
 
 const BEAT_MS = 500;
 /** The longest sleep until the next effect is due. It is short, because the host's time may be corrected meanwhile. */
@@ -77,7 +88,7 @@ interface StoppedAttempt {
 }
 
 /** The components of a replica that an `EffectRunner` uses. */
-export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "inside"> {
+export interface EffectRunnerDeps extends Pick<EffectAttemptDeps, "application" | "inside"> {
   readonly slices: CallScheduler;
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
@@ -89,14 +100,14 @@ export interface EffectRunnerDeps extends Pick<AttemptDeps, "application" | "ins
   called(): Iterable<EffectTask>;
 }
 
-function claimOf({ task, number }: Attempt): Claim {
+function claimOf({ task, number }: RunningEffectAttempt): AttemptClaim {
   return { id: task.id, attempt: number };
 }
 
 /** Runs the effects of one replica: claims each attempt in the shard's log, runs it, and reports how it ended. */
 export class EffectRunner {
   readonly job: BackgroundJob;
-  readonly stalls: StallWatch;
+  readonly stalls: EffectStallDetector;
   /**
    * Spreads the starts of effects over time slices. Their synchronous part is application code, and hundreds may be due
    * together.
@@ -104,19 +115,19 @@ export class EffectRunner {
   readonly #starts: ShardQueue;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectRunnerDeps;
-  readonly #host: EffectHost;
-  readonly #attemptParts: AttemptDeps;
+  readonly #host: EffectLimiter;
+  readonly #attemptParts: EffectAttemptDeps;
   /**
    * This replica's attempts by task id. An attempt is kept from the moment that the replica claims it, until the report
    * of how it ended is applied.
    */
-  readonly #attempts = new Map<number, Attempt>();
+  readonly #attempts = new Map<number, RunningEffectAttempt>();
   /** The attempts that occupy a concurrency slot. */
-  readonly #holding = new Set<Attempt>();
+  readonly #holding = new Set<RunningEffectAttempt>();
   /** The number of attempts in `#holding` for each object (identified by its incarnation) and effect name. */
   readonly #slots = new Map<string, number>();
-  #unclaimed: Attempt[] = [];
-  readonly #reports: Report[] = [];
+  #unclaimed: RunningEffectAttempt[] = [];
+  readonly #reports: AttemptReport[] = [];
   /** The waiting effects. Used only on the runner. */
   #queue: EffectQueue | undefined;
   /** The time of the last heartbeat of each attempt that runs on another replica. Used only on the runner. */
@@ -140,7 +151,7 @@ export class EffectRunner {
     this.#starts = new ShardQueue(parts.slices, replica.shardId);
     this.#parts = parts;
     this.#host = parts.application.effects;
-    this.stalls = new StallWatch(replica, parts.application, this.#holding, () => this.job.wake());
+    this.stalls = new EffectStallDetector(replica, parts.application, this.#holding, () => this.job.wake());
     this.#attemptParts = {
       keyspace: () => replica.keyspace?.(),
       ...parts,
@@ -170,7 +181,7 @@ export class EffectRunner {
 
   /** True if the shard's children now own its effects, so that claims and reports go to them. */
   get #isForwarding(): boolean {
-    return verdictOf("effect", this.#replica.machine) === "forwarded";
+    return activityVerdictOf("effect", this.#replica.machine) === "forwarded";
   }
 
   onTask(task: EffectTask): void {
@@ -254,7 +265,7 @@ export class EffectRunner {
    */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
-    const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): Requeue[] => {
+    const items = this.#reports.flatMap(({ id, attempt, completion, requeuedBy }): InterruptedAttempt[] => {
       const task = this.#isForwarding ? this.#attempts.get(id)?.task : this.#stored(id);
       if (task === undefined) return [];
       const hasReturned = completion?.kind === CompletionKind.Returned;
@@ -268,7 +279,7 @@ export class EffectRunner {
    * Reports the attempts that an earlier shutdown has interrupted, but could not requeue through the log. These reports
    * must be sent first, or this replica would count the attempts as failed.
    */
-  async #sendEarlier(unsent: UnsentRequeues): Promise<void> {
+  async #sendEarlier(unsent: InterruptedAttemptsFile): Promise<void> {
     const { shardId, machine } = this.#replica;
     const items = await unsent.of(shardId);
     if (items.length > 0) {
@@ -280,9 +291,9 @@ export class EffectRunner {
         .map(([, requeuedBy, id, attempt]) => ({ id, attempt, requeuedBy }));
       const batch = { replicaId: machine.replicaId, claims: [], reports };
       if (this.#isForwarding) {
-        if (!(await sendToChildren(this.#replica, batch)).isApplied) throw frozenError();
+        if (!(await sendAttemptsToChildShards(this.#replica, batch)).isApplied) throw shardFrozenError();
       } else if (reports.length > 0 && shardSupports(machine.level, "requeues"))
-        await commit(this.#replica, effectsEntry(batch));
+        await commitEntry(this.#replica, encodeEffectsEntry(batch));
       unsent.forget(items);
     }
     this.#hasSentEarlier = true;
@@ -299,7 +310,7 @@ export class EffectRunner {
     const { unsent } = this.#host.options;
     if (unsent !== undefined && !this.#hasSentEarlier) return await this.#sendEarlier(unsent).then(() => 0);
     if (this.#isForwarding) return await this.#stepForwarding();
-    if (verdictOf("effect", machine) === "waits") return void this.#stepWaiting();
+    if (activityVerdictOf("effect", machine) === "waits") return void this.#stepWaiting();
     const { isRunner } = this.#parts.election;
     this.stalls.check();
     const startMs = env.now();
@@ -318,7 +329,7 @@ export class EffectRunner {
     if (claimed.length + reports.length === 0 && stall === undefined)
       return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
     const claims = claimed.map(claimOf);
-    await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports, stall }));
+    await commitEntry(this.#replica, encodeEffectsEntry({ replicaId: machine.replicaId, claims, reports, stall }));
     if (beats) this.#renewedMs = startMs;
     if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
@@ -327,7 +338,7 @@ export class EffectRunner {
     return 0;
   }
 
-  #begin(attempt: Attempt): void {
+  #begin(attempt: RunningEffectAttempt): void {
     if (!this.#holding.has(attempt)) return;
     if (this.#host.isFinishing && shardSupports(this.#replica.machine.level, "requeues")) this.#stop(attempt);
     else attempt.begin();
@@ -364,11 +375,11 @@ export class EffectRunner {
     const { env, machine } = this.#replica;
     this.stalls.check();
     for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) this.#stop(attempt);
-    if (this.#isSilent(this.#renewedMs + INHERITED_EXTRA_MS)) this.#abandonAll();
+    if (this.#isSilent(this.#renewedMs + SPLIT_LEASE_EXTRA_MS)) this.#abandonAll();
     const [startMs, claimed, reports] = [env.now(), [...this.#holding], this.#nextReports()];
     if (claimed.length + reports.length === 0) return undefined;
     const claims = claimed.map(claimOf);
-    const answer = await sendToChildren(this.#replica, { replicaId: machine.replicaId, claims, reports });
+    const answer = await sendAttemptsToChildShards(this.#replica, { replicaId: machine.replicaId, claims, reports });
     this.#renewedMs = startMs;
     const running = new Set(answer.running);
     for (const attempt of claimed) if (!running.has(attempt.task.id)) this.#drop(attempt, ENDED);
@@ -415,7 +426,7 @@ export class EffectRunner {
   #isSilent(heardMs: number): boolean {
     const { env } = this.#replica;
     const extraMs = this.#host.lease.extraMs(env.now());
-    return !(env.now() < heardMs + LEASE_MS + extraMs || env.now() < this.stalls.graceEndMs);
+    return !(env.now() < heardMs + EFFECT_LEASE_MS + extraMs || env.now() < this.stalls.graceEndMs);
   }
 
   #endSilentAttempts(): void {
@@ -432,17 +443,17 @@ export class EffectRunner {
       // lease has ended, when its attempts have already failed.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
-      if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? INHERITED_EXTRA_MS : 0)))
+      if (!wasRemoved && !this.#isSilent(heardMs + (isInheritedReplicaId(task.runner) ? SPLIT_LEASE_EXTRA_MS : 0)))
         continue;
       this.#heardMs.delete(id);
       const text = `the host of attempt ${task.attempts} of ${qualifiedMethodName(task)} has stopped or lost contact`;
       if (wasRemoved) this.#stopped(task, { attempt: task.attempts, runner: task.runner, hasBegun: true });
-      else this.#failed(task, task.attempts, failure(text));
+      else this.#failed(task, task.attempts, failedAnswer(text));
     }
   }
 
   /** Ends an attempt to run an effect on this replica, because the host or the replica is being stopped on purpose. */
-  #stop(attempt: Attempt): void {
+  #stop(attempt: RunningEffectAttempt): void {
     const { replicaId: runner, level } = this.#replica.machine;
     const hasBegun = attempt.state === "running";
     // Below the feature level that has "requeues", `#stopped` can only report a failure. Report none for an attempt
@@ -465,7 +476,11 @@ export class EffectRunner {
     if (!isOnly && shardSupports(this.#replica.machine.level, "requeues"))
       this.#reports.push({ id: task.id, attempt, requeuedBy: runner });
     else
-      this.#failed(task, attempt, failure(`the host or the replica was stopped during ${qualifiedMethodName(task)}`));
+      this.#failed(
+        task,
+        attempt,
+        failedAnswer(`the host or the replica was stopped during ${qualifiedMethodName(task)}`),
+      );
   }
 
   #currentQueue(): EffectQueue {
@@ -516,11 +531,11 @@ export class EffectRunner {
   #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
     const { attempts, uncounted = 0 } = task;
-    const newer = taskVersionBlockReason(this.#replica.machine, task, undefined);
+    const newer = taskTooNewReason(this.#replica.machine, task, undefined);
     if (newer !== undefined) {
-      const error = this.#parts.application.failures.textOfTask(failure(newer), shardTime(this.#replica));
-      this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_MS, error } });
-      this.#warn(task, failure(newer), "an effect waits for a newer version");
+      const error = this.#parts.application.failures.textOfTask(failedAnswer(newer), shardTime(this.#replica));
+      this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_DUE_MS, error } });
+      this.#warn(task, failedAnswer(newer), "an effect waits for a newer version");
       return;
     }
     const reason = effect
@@ -528,10 +543,10 @@ export class EffectRunner {
       : `the module has no effect ${task.type}.${effectNameOfTask(task)}`;
     const isUsedUp = attempts - uncounted >= (effect?.attempts ?? Number.POSITIVE_INFINITY);
     if (effect === undefined || reason !== undefined || isUsedUp) {
-      this.#failed(task, attempts, failure(reason ?? readTaskError(task.error).error));
+      this.#failed(task, attempts, failedAnswer(reason ?? readTaskError(task.error).error));
       return;
     }
-    const attempt = new Attempt(task, effect, this.#replica.env.now(), this.#attemptParts);
+    const attempt = new RunningEffectAttempt(task, effect, this.#replica.env.now(), this.#attemptParts);
     this.#attempts.set(task.id, attempt);
     this.#holding.add(attempt);
     this.#unclaimed.push(attempt);
@@ -552,7 +567,7 @@ export class EffectRunner {
     else this.#slots.set(name, count);
   }
 
-  #release(attempt: Attempt): void {
+  #release(attempt: RunningEffectAttempt): void {
     this.stalls.check();
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
@@ -561,7 +576,7 @@ export class EffectRunner {
   }
 
   /** Drops the attempt unless the state machine still has its claim, or could still accept that claim. */
-  #check(attempt: Attempt): void {
+  #check(attempt: RunningEffectAttempt): void {
     // After a split, the child shards have the tasks of this retired shard, and they decide which claims are still
     // valid.
     if (this.#isForwarding) return;
@@ -571,7 +586,7 @@ export class EffectRunner {
     else if (!this.#hasClaim(attempt) && !isFree) this.#drop(attempt, "another host has taken the effect over");
   }
 
-  #hasClaim({ task, number }: Attempt): boolean {
+  #hasClaim({ task, number }: RunningEffectAttempt): boolean {
     const stored = this.#stored(task.id);
     return stored?.attempts === number && stored.runner === this.#replica.machine.replicaId;
   }
@@ -580,7 +595,7 @@ export class EffectRunner {
    * Abandons the attempt. This may be called while an entry is being applied. So the attempt's signal is aborted in a
    * microtask, because aborting runs the application's listeners.
    */
-  #drop(attempt: Attempt, reason: string): void {
+  #drop(attempt: RunningEffectAttempt, reason: string): void {
     this.#attempts.delete(attempt.task.id);
     if (attempt.state === "running") queueMicrotask(() => attempt.abort(reason));
     attempt.state = "ended";
@@ -588,7 +603,7 @@ export class EffectRunner {
     this.#host.close();
   }
 
-  readonly #onEnded = (attempt: Attempt, answer: Answer, completion?: Completion): void => {
+  readonly #onEnded = (attempt: RunningEffectAttempt, answer: Answer, completion?: Completion): void => {
     const { task, number, claimedMs } = attempt;
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
     this.#parts.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
@@ -601,12 +616,12 @@ export class EffectRunner {
     // If the effect waits for a newer version of its object type, do not apply the attempt limit of this host's
     // version. The newer version may have a different limit.
     const effect =
-      taskVersionBlockReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
+      taskTooNewReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {
       const text = `attempt ${counted} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
-      this.#conclude(task, attempt, unknownOutcome("attempts", text), answer);
+      this.#conclude(task, attempt, unknownCompletion("attempts", text), answer);
       return;
     }
     const now = shardTime(this.#replica);
@@ -617,7 +632,7 @@ export class EffectRunner {
     const dueMs =
       retryAfterMs > 0
         ? retryAfterDueMs(now, retryAfterMs, random)
-        : now + pauseMs(backoffOf(effect), task.failures, random);
+        : now + jitteredRetryDelayMs(backoffOf(effect), task.failures, random);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
     reportFailedAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
@@ -661,7 +676,7 @@ export class EffectRunner {
     env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
   }
 
-  #nextReports(): Report[] {
+  #nextReports(): AttemptReport[] {
     let bytes = 0;
     const end = this.#reports.findIndex(({ completion, retry, givenUp }) => {
       const isFull = bytes >= ENTRY_BYTES;

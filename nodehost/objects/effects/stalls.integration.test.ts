@@ -10,8 +10,8 @@ import { Application } from "../run/application.js";
 import { EffectLease } from "../run/effect-host.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { type EffectTask, qualifiedMethodName } from "../state/task-store.js";
-import { Attempt } from "./attempt.js";
-import { StallWatch } from "./stalls.js";
+import { RunningEffectAttempt } from "./attempt.js";
+import { EffectStallDetector } from "./stalls.js";
 
 for (const blockMs of [4_000, 9_000]) {
   test(`an effect that stops each of its hosts for ${blockMs} ms ends, and so do the effects beside it`, async () => {
@@ -68,13 +68,13 @@ test("an attempt that blocks is named in the log and for object errors, before a
     const env = { ...shards.world.hostEnv(logger).env, now: () => nowMs };
     const application = new Application(env, {});
     const replica = { env, shardId: 1, machine: shards.machine(), time: () => nowMs } as unknown as ReplicaPort;
-    const running = new Set<Attempt>();
-    const watch = new StallWatch(replica, application, running, () => {});
+    const running = new Set<RunningEffectAttempt>();
+    const watch = new EffectStallDetector(replica, application, running, () => {});
     const parts = { ...replica, ...env, application, mark() {}, onEnded() {}, onBlocks: watch.blame.bind(watch) };
     const [blocker, bystander] = ["render.run", "chat.run"].map((name) => {
       const task = { type: "job", key: "a", name, args: encodeValue([], ""), attempts: 0, dueMs: 0 } as EffectTask;
-      return new Attempt(task, effect, 0, parts as never);
-    }) as [Attempt, Attempt];
+      return new RunningEffectAttempt(task, effect, 0, parts as never);
+    }) as [RunningEffectAttempt, RunningEffectAttempt];
     running.add(blocker).add(bystander);
     watch.start();
     blocker.begin();

@@ -8,25 +8,25 @@
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { type Application, failure } from "../run/application.js";
-import { LEASE_MS } from "../run/effect-host.js";
+import { type Application, failedAnswer } from "../run/application.js";
+import { EFFECT_LEASE_MS } from "../run/effect-host.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { backoffOf } from "../run/retry-delays.js";
-import type { Stall } from "../state/task-changes.js";
-import type { Attempt } from "./attempt.js";
+import type { EventLoopStall } from "../state/task-changes.js";
+import type { RunningEffectAttempt } from "./attempt.js";
 
 const CHECK_MS = 250;
 /**
  * The shortest event loop stall that is reported. A shorter stall cannot make the lease of a running attempt
- * (`LEASE_MS`) expire, even with the heartbeat interval added.
+ * (`EFFECT_LEASE_MS`) expire, even with the heartbeat interval added.
  */
 const STALL_MS = 2_000;
 const REMEDY = "move the computation to a worker thread";
 
 /** Detects stalls of the event loop while a shard's effects run, and reports the effect that has blocked it. */
-export class StallWatch {
+export class EffectStallDetector {
   /** The longest stall that is not in the log yet. */
-  unannounced: Stall | undefined;
+  unannounced: EventLoopStall | undefined;
   /**
    * The end of a grace period after a stall. While it was stalled, this host neither sent nor received the heartbeats
    * of effect attempts, so silence proves nothing. The host therefore treats no lease as expired before this time.
@@ -34,15 +34,20 @@ export class StallWatch {
   graceEndMs = Number.NEGATIVE_INFINITY;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
-  readonly #attempts: ReadonlySet<Attempt>;
+  readonly #attempts: ReadonlySet<RunningEffectAttempt>;
   readonly #onStall: () => void;
   /** The attempts that have blocked the event loop since the last check. */
-  readonly #blockers = new Set<Attempt>();
+  readonly #blockers = new Set<RunningEffectAttempt>();
   #timer: TimerHandle | undefined;
   #checkedMs = 0;
 
   /** `attempts` is the live set of running attempts. */
-  constructor(replica: ReplicaPort, application: Application, attempts: ReadonlySet<Attempt>, onStall: () => void) {
+  constructor(
+    replica: ReplicaPort,
+    application: Application,
+    attempts: ReadonlySet<RunningEffectAttempt>,
+    onStall: () => void,
+  ) {
     this.#replica = replica;
     this.#application = application;
     this.#attempts = attempts;
@@ -66,7 +71,7 @@ export class StallWatch {
     this.#timer = undefined;
   }
 
-  blame(attempt: Attempt): void {
+  blame(attempt: RunningEffectAttempt): void {
     if (this.#timer === undefined) return;
     this.#blockers.add(attempt);
     this.#application.effects.lease.blockedAtMs = this.#replica.env.now();
@@ -89,7 +94,7 @@ export class StallWatch {
    * Extends the lease of running attempts after a replica has announced a stall in the log. The log entry may be an old
    * one that is replayed, so the extension lasts only until the entry's `untilMs`.
    */
-  onAnnounced({ ms, untilMs }: Stall): void {
+  onAnnounced({ ms, untilMs }: EventLoopStall): void {
     this.#application.effects.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());
   }
 
@@ -97,7 +102,7 @@ export class StallWatch {
     const attempts = [...this.#blockers, ...this.#attempts];
     const hasSuspect = this.#application.effects.lease.blockedAtMs > nowMs - ms;
     const isRepeated = attempts.some(({ number }) => number > 1);
-    this.graceEndMs = nowMs + LEASE_MS;
+    this.graceEndMs = nowMs + EFFECT_LEASE_MS;
     for (const attempt of this.#blockers)
       this.#name(attempt, `${attempt.what} blocked the event loop, which stood still for ${ms} ms: ${REMEDY}`);
     if (!hasSuspect && !isRepeated) return;
@@ -113,9 +118,9 @@ export class StallWatch {
     this.#onStall();
   }
 
-  #name({ task, what, key }: Attempt, text: string): void {
+  #name({ task, what, key }: RunningEffectAttempt, text: string): void {
     const { env, shardId } = this.#replica;
-    this.#application.failures.remember(shardId, task, failure(text), shardTime(this.#replica));
+    this.#application.failures.remember(shardId, task, failedAnswer(text), shardTime(this.#replica));
     if (this.#application.effects.takeLogLine(`stall of ${what}`, env.now()) !== undefined)
       env.logger.warn({ method: what, key, id: task.label }, text);
   }

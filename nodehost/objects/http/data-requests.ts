@@ -1,18 +1,18 @@
 /** `find` and `follow` over HTTP. The request has a single argument, which holds the options. */
 
 import {
+  createFindPageReaders,
   createFollowTransport,
-  createShardFinders,
-  type DataRoute,
+  type KeyspaceCallRoute,
 } from "../../../shared/client/objects/data-calls.js";
 import { createIndexRetrySchedule } from "../../../shared/client/objects/find-wait.js";
 import type { SplitSuccessorFinder } from "../../../shared/client/objects/successors.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { OnWarning } from "../../../shared/objects/call-warnings.js";
 import { checkWholeNumber } from "../../../shared/objects/collection.js";
-import { cursorOf, readCursor } from "../../../shared/objects/cursor.js";
+import { formatFollowCursor, parseFollowCursor } from "../../../shared/objects/cursor.js";
 import { findAcrossShards } from "../../../shared/objects/find.js";
 import {
   type FollowStart,
@@ -43,7 +43,7 @@ export interface ServerEvent {
 
 function optionsIn({ args }: ObjectCall): unknown {
   const [options = {}, ...more] = decodeValue(args) as unknown[];
-  if (more.length > 0) throw invalid('there is more than one argument, expected the options: [{"limit": 50}]');
+  if (more.length > 0) throw invalidArgument('there is more than one argument, expected the options: [{"limit": 50}]');
   return options;
 }
 
@@ -55,7 +55,7 @@ interface FoundShards {
 
 /** Runs `find` across the shards of a keyspace, and resolves to the hits as a JSON array. */
 export async function runFindAsJson(
-  route: DataRoute,
+  route: KeyspaceCallRoute,
   { shardIds, successors, timeoutMs }: FoundShards,
   call: ObjectCall,
   onWarning: OnWarning,
@@ -66,7 +66,7 @@ export async function runFindAsJson(
   let chars = 0;
   const target = { type: call.type, index: call.name, rounds: createIndexRetrySchedule(timeoutMs) };
   for await (const hit of findAcrossShards(
-    createShardFinders(route, shardIds, successors),
+    createFindPageReaders(route, shardIds, successors),
     target,
     options,
     onWarning,
@@ -98,7 +98,7 @@ export interface FollowStreamClient {
  * is gone, it yields nothing and does not call `onTail`.
  */
 export async function* followEvents(
-  route: DataRoute,
+  route: KeyspaceCallRoute,
   call: ObjectCall,
   reader: FollowStreamClient,
 ): AsyncGenerator<ServerEvent> {
@@ -112,20 +112,20 @@ export async function* followEvents(
     // Send the starting position first. Without it, a reader that reconnects before the first row would count `last`
     // from a later end of the collection, and miss rows.
     await fetchFollowPage(transport, followed, position, signal);
-    yield { index: cursorOf(position.born, position.after) };
+    yield { index: formatFollowCursor(position.born, position.after) };
   }
   let isRemoved = false;
   const onRemoved = (): void => {
     isRemoved = true;
   };
   for await (const row of followCollection(transport, followed, position, { onTail, onRemoved })) {
-    yield { index: cursorOf(position.born, row.key), json: valueToJson({ key: row.key, value: row.value }) };
+    yield { index: formatFollowCursor(position.born, row.key), json: valueToJson({ key: row.key, value: row.value }) };
   }
   if (isRemoved && reader.isAccepted()) yield { name: REMOVED, index: REMOVED, json: "{}" };
 }
 
 function positionAt(id: string): FollowStart {
-  const position = readCursor(id);
-  if (position === undefined) throw invalid("Last-Event-ID is not the id of an event of follow");
+  const position = parseFollowCursor(id);
+  if (position === undefined) throw invalidArgument("Last-Event-ID is not the id of an event of follow");
   return position;
 }

@@ -1,13 +1,13 @@
 /** Turns refusals and errors into the status, headers and body of an HTTP answer. */
 import type { OutgoingHttpHeaders } from "node:http";
 import { UnknownCaller } from "../../../shared/access/index.js";
-import { escapeJson } from "../../../shared/codec/json-text.js";
+import { escapeJsonForDisplay } from "../../../shared/codec/json-text.js";
 import { type ErrorCode, type ErrorReason, isOpError, OpError } from "../../../shared/errors.js";
 import { isRefusal } from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 
 /** Time after which a client should repeat a request that failed for a transient reason. */
-export const RETRY_SECONDS = 1;
+export const RETRY_AFTER_SECONDS = 1;
 
 /** An error for which HTTP has a status of its own. */
 export class HttpError extends OpError {
@@ -22,7 +22,7 @@ export class HttpError extends OpError {
 }
 
 /** The HTTP response for an error or a `Refusal`. */
-export interface Failure {
+export interface HttpErrorResponse {
   readonly status: number;
   readonly headers: OutgoingHttpHeaders;
   readonly json: string;
@@ -49,7 +49,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
 const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere"];
 
 /** Converts an error or a `Refusal` to the status, headers and body of an HTTP response. */
-export function failureOf(thrown: unknown): Failure {
+export function failureOf(thrown: unknown): HttpErrorResponse {
   if (isRefusal(thrown)) {
     const json = valueToJson({ refusal: thrown.code, data: thrown.data });
     return { status: 409, headers: {}, json, isTransient: false };
@@ -59,8 +59,8 @@ export function failureOf(thrown: unknown): Failure {
   const { status, headers = {} } = statusOf(error);
   return {
     status,
-    headers: status === 429 || status === 503 ? { ...headers, "retry-after": `${RETRY_SECONDS}` } : headers,
-    json: escapeJson(JSON.stringify({ error: code, message, outcome })),
+    headers: status === 429 || status === 503 ? { ...headers, "retry-after": `${RETRY_AFTER_SECONDS}` } : headers,
+    json: escapeJsonForDisplay(JSON.stringify({ error: code, message, outcome })),
     isTransient: status === 429 || (status >= 500 && code !== "DL_ERR_COMMAND_FAILED"),
   };
 }

@@ -8,12 +8,12 @@
 
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
-import { type AuthorizedRequest, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
+import { type AuthorizedRequest, bindHttpServer, Guard, type HttpServer } from "../../../shared/access/index.js";
 import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
 import { deriveIdempotentClientIds } from "../../../shared/client/objects/idempotency-key.js";
 import { Route } from "../../../shared/client/objects/route.js";
 import type { SlotMap } from "../../../shared/client/shards/slot-map.js";
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { isRefusal } from "../../../shared/objects/define.js";
@@ -23,14 +23,14 @@ import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { envOf } from "../host.js";
-import { HostPeers } from "../host-peers.js";
+import { HostObjectClient } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
 import { followEvents, runFindAsJson, type ServerEvent } from "./data-requests.js";
-import { type Failure, failureOf, HttpError, RETRY_SECONDS } from "./failure.js";
+import { failureOf, HttpError, type HttpErrorResponse, RETRY_AFTER_SECONDS } from "./failure.js";
 import { CallerTimeoutEstimator } from "./hang-ups.js";
-import { OpenCalls } from "./open-calls.js";
+import { HttpCallLimiter } from "./open-calls.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
-import { type HttpCall, readCall, targetOf } from "./request.js";
+import { type HttpCall, parseRequestTarget, readHttpCall } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 
 /** Address, timeout and allowed origins of the HTTP server that `serveObjects` starts. */
@@ -74,7 +74,7 @@ const HEADERS = Object.entries({
 export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
   const gateway = new Gateway(host, options);
   try {
-    return await listen(gateway.createServer(), options.address);
+    return await bindHttpServer(gateway.createServer(), options.address);
   } catch (error) {
     gateway.close();
     throw error;
@@ -98,10 +98,10 @@ class Gateway {
   readonly #policy: OriginPolicy;
   readonly #guard: Guard | undefined;
   readonly #timeoutMs: number;
-  readonly #peers: HostPeers;
+  readonly #peers: HostObjectClient;
   readonly #ids: CallIdAllocator;
   readonly #waiting: WaitingConnections;
-  readonly #open: OpenCalls;
+  readonly #open: HttpCallLimiter;
   readonly #hangUps: CallerTimeoutEstimator;
 
   constructor(host: ObjectHost, options: ServeObjectsOptions) {
@@ -111,10 +111,10 @@ class Gateway {
     this.#policy = new OriginPolicy(options, [options.address, host.apiAddress]);
     this.#guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: this.#env });
     this.#timeoutMs = options.timeoutMs ?? 10_000;
-    this.#peers = new HostPeers(host);
+    this.#peers = new HostObjectClient(host);
     this.#ids = new CallIdAllocator(() => host.time());
     this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
-    this.#open = new OpenCalls(host.slicer.calls.meter);
+    this.#open = new HttpCallLimiter(host.slicer.calls.meter);
     this.#hangUps = new CallerTimeoutEstimator(this.#env.now, host.slicer.calls.meter, this.#timeoutMs);
   }
 
@@ -145,14 +145,14 @@ class Gateway {
     let admission: AuthorizedRequest | undefined;
     let call: HttpCall | undefined;
     try {
-      const target = targetOf(request);
+      const target = parseRequestTarget(request);
       this.#policy.check(request, target.host, response);
       if (answerPreflight(request, response)) return;
       admission = this.#guard?.admit(request, "data", (error) => {
         if (watch !== undefined && call !== undefined) watch.abort(error);
         else socket.destroy();
       });
-      call = await readCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
+      call = await readHttpCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
       await this.#serve(call, admission?.caller.name, exchange);
     } catch (error) {
       if (socket.destroyed || response.writableEnded) return;
@@ -204,7 +204,7 @@ class Gateway {
 
   async #shardOf(slots: SlotMap, keyspace: string, key: string): Promise<ShardId> {
     try {
-      return await slots.within(keyspace, slotOf(key), this.#timeoutMs);
+      return await slots.within(keyspace, hashKeyToSlot(key), this.#timeoutMs);
     } catch (error) {
       const isUnknown = isOpError(error) && error.code === "DL_ERR_KEYSPACE_NOT_FOUND";
       if (!isUnknown || slots.isComplete || this.#host.options.master === undefined) throw error;
@@ -298,7 +298,7 @@ class Gateway {
 
   #send(
     { request: { socket }, response }: Exchange,
-    { status, headers, json }: Pick<Failure, "status" | "json"> & Partial<Failure>,
+    { status, headers, json }: Pick<HttpErrorResponse, "status" | "json"> & Partial<HttpErrorResponse>,
   ): void {
     const body = `${json}\n`;
     const bytes = Buffer.byteLength(body);
@@ -369,5 +369,5 @@ function sendKeepalive(response: ServerResponse): void {
 function sendFailure(response: ServerResponse, json: string): void {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
   if (response.writableNeedDrain) response.destroy();
-  else response.end(`retry: ${RETRY_SECONDS * 1_000}\nevent: failure\ndata: ${json}\n\n`);
+  else response.end(`retry: ${RETRY_AFTER_SECONDS * 1_000}\nevent: failure\ndata: ${json}\n\n`);
 }

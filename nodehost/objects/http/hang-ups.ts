@@ -10,7 +10,7 @@
  * its shard rejects calls for overload, and only if the caller had waited for the answer.
  */
 import { BacklogError } from "../../../shared/client/hosts/call-stream.js";
-import { hasReason, isOpError } from "../../../shared/errors.js";
+import { hasErrorReason, isOpError } from "../../../shared/errors.js";
 import type { OverloadMeter } from "../../../shared/scheduling/overload-meter.js";
 import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
 
@@ -44,7 +44,7 @@ export interface CallerConnection {
 }
 
 /** The timeout and abort signal for one call of an HTTP caller. */
-export interface CallLimit {
+export interface HttpCallTimeout {
   readonly timeoutMs: number;
   readonly signal: AbortSignal | undefined;
 }
@@ -109,7 +109,11 @@ export class CallerTimeoutEstimator {
   }
 
   /** Makes a call for the caller on `connection`. A call that is canceled before it was sent fails with DL_ERR_ABORTED. */
-  async call<T>(shardId: ShardId, connection: CallerConnection, send: (limit: CallLimit) => Promise<T>): Promise<T> {
+  async call<T>(
+    shardId: ShardId,
+    connection: CallerConnection,
+    send: (limit: HttpCallTimeout) => Promise<T>,
+  ): Promise<T> {
     const startMs = this.#now();
     const shard = this.#slowShard(shardId, startMs);
     try {
@@ -132,7 +136,7 @@ export class CallerTimeoutEstimator {
   async #callSlowShard<T>(
     shard: SlowShard,
     connection: CallerConnection,
-    send: (limit: CallLimit) => Promise<T>,
+    send: (limit: HttpCallTimeout) => Promise<T>,
   ): Promise<T> {
     const startMs = this.#now();
     const call = new AbortController();
@@ -173,7 +177,7 @@ export class CallerTimeoutEstimator {
 }
 
 function isOverload(error: unknown): boolean {
-  return hasReason(error, "overloaded") || (error instanceof BacklogError && !error.isStalled);
+  return hasErrorReason(error, "overloaded") || (error instanceof BacklogError && !error.isStalled);
 }
 
 /** True if a call was shed because of overload, and has certainly not run. */

@@ -17,7 +17,7 @@ import { objectIdOf } from "../state/task-store.js";
  * only for objects that have few open calls. The second reserve also requires that the object's shard has few open
  * calls.
  */
-export const CALLS_MAX = 1_024;
+export const OPEN_HTTP_CALLS_MAX = 1_024;
 /** An object or a shard is hot while it has this many open calls. */
 const HOT_OBJECT_CALLS = 64;
 const HOT_SHARD_CALLS = 128;
@@ -26,7 +26,7 @@ const ARGUMENT_BYTES_MAX = 64 * 1024 * 1024;
 const SMALL_BYTES = 4_096;
 
 /** Counts the HTTP calls in progress on a host, and rejects those that exceed the limits. */
-export class OpenCalls {
+export class HttpCallLimiter {
   readonly #meter: Pick<OverloadMeter, "addRejected">;
   readonly #byShard = new Map<ShardId, number>();
   readonly #byObject = new Map<string, number>();
@@ -41,7 +41,7 @@ export class OpenCalls {
 
   /** Counts a request until the returned function is called. Throws DL_ERR_SYSTEM_BUSY. */
   addRequest(argumentBytes: number): () => void {
-    if (this.#requests >= 3 * CALLS_MAX) throw busy(`${this.#requests} requests are open`);
+    if (this.#requests >= 3 * OPEN_HTTP_CALLS_MAX) throw busy(`${this.#requests} requests are open`);
     if (argumentBytes > SMALL_BYTES && this.#argumentBytes + argumentBytes > ARGUMENT_BYTES_MAX)
       throw busy(`the open requests have ${this.#argumentBytes} bytes of arguments`);
     this.#requests += 1;
@@ -56,8 +56,8 @@ export class OpenCalls {
   addCall(call: Pick<ObjectCall, "shardId" | "type" | "key">): () => void {
     const { shardId } = call;
     const object = `${shardId} ${objectIdOf(call)}`;
-    const isHotObject = this.#calls >= CALLS_MAX && (this.#byObject.get(object) ?? 0) >= HOT_OBJECT_CALLS;
-    const isHotShard = this.#calls >= 2 * CALLS_MAX && (this.#byShard.get(shardId) ?? 0) >= HOT_SHARD_CALLS;
+    const isHotObject = this.#calls >= OPEN_HTTP_CALLS_MAX && (this.#byObject.get(object) ?? 0) >= HOT_OBJECT_CALLS;
+    const isHotShard = this.#calls >= 2 * OPEN_HTTP_CALLS_MAX && (this.#byShard.get(shardId) ?? 0) >= HOT_SHARD_CALLS;
     if (isHotObject || isHotShard) {
       this.#meter.addRejected(shardId, 1, "host");
       throw busy(

@@ -8,7 +8,7 @@ import { isAllowedHostName } from "../../../shared/access/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/input/origins.js";
 import { HttpError } from "./failure.js";
-import { METHODS } from "./request.js";
+import { ALLOWED_HTTP_METHODS } from "./request.js";
 
 /** Time for which a browser keeps the answer to a preflight. */
 const PREFLIGHT_SECONDS = 600;
@@ -65,7 +65,7 @@ export class OriginPolicy {
 export function answerPreflight({ method, headers }: IncomingMessage, response: ServerResponse): boolean {
   if (method !== "OPTIONS" || !response.hasHeader("access-control-allow-origin")) return false;
   response.writeHead(204, {
-    "access-control-allow-methods": METHODS,
+    "access-control-allow-methods": ALLOWED_HTTP_METHODS,
     // Allow any header: the origin is trusted, and its libraries add headers of their own, for example for tracing.
     "access-control-allow-headers": headers["access-control-request-headers"]?.replace(/[^\w, -]/g, "") ?? "",
     "access-control-max-age": `${PREFLIGHT_SECONDS}`,

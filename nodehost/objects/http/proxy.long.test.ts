@@ -12,7 +12,7 @@ import { Deployment } from "../../../test/kit/deployment.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveObjects } from "../../objects.js";
-import { targetOf } from "./request.js";
+import { parseRequestTarget } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
@@ -175,7 +175,7 @@ test("every key arrives as it was sent, with or without percent-encoding", () =>
       ? Buffer.from(key.replace(/[%/?]/g, encodeURIComponent)).toString("latin1")
       : encodeURIComponent(key);
     const url = `${isWhole ? "http://a" : ""}/${sent}?x?`;
-    const { host, path, search } = targetOf({ url, headers: { host: "b" } });
+    const { host, path, search } = parseRequestTarget({ url, headers: { host: "b" } });
     assert.deepEqual([host, decodeURIComponent(path), search], [isWhole ? "a" : "b", `/${key}`, "x?"]);
   });
   fc.assert(property, { seed: 1, numRuns: 500 });

@@ -7,10 +7,10 @@
 
 import type { IncomingMessage } from "node:http";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
-import { decodeText, encodingProblem } from "../../../shared/input/input-text.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { decodeTextFile, detectUnreadableFormat } from "../../../shared/input/input-text.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey } from "../../../shared/objects/define.js";
+import { checkObjectKey } from "../../../shared/objects/define.js";
 import { valueFromJson } from "../../../shared/objects/json.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -22,7 +22,7 @@ import { HttpError } from "./failure.js";
  */
 const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
 /** The HTTP methods that the gateway accepts, as the value of a header. */
-export const METHODS = "GET, HEAD, POST";
+export const ALLOWED_HTTP_METHODS = "GET, HEAD, POST";
 
 /** An ASCII path without parameters, which needs no splitting. */
 const USUAL_PATH = /^\/[!->@-~]*$/;
@@ -48,7 +48,7 @@ export interface Target {
  * Splits a request's URL into host, path and query. It avoids `URL`, which would treat the object keys "." and ".." as
  * relative path segments.
  */
-export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
+export function parseRequestTarget({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
   if (USUAL_PATH.test(url)) return { host: headers.host ?? "", path: url, search: "" };
   // Percent-encode the non-ASCII bytes. Some clients send UTF-8 without doing so, and Node gives each such byte as one
   // character.
@@ -63,14 +63,14 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
  * Reads and validates a request as a call. `onBytes` lets the caller track the buffered bytes: it is called with the
  * size of each buffered part of the body, and at the end with the negated total, which releases those bytes.
  */
-export async function readCall(
+export async function readHttpCall(
   request: IncomingMessage,
   { path, search }: Target,
   onBytes: (bytes: number) => void,
 ): Promise<HttpCall> {
   const { method = "" } = request;
   if (method !== "GET" && method !== "HEAD" && method !== "POST") {
-    throw new HttpError(405, `method is ${method}, expected GET or POST`, { headers: { allow: METHODS } });
+    throw new HttpError(405, `method is ${method}, expected GET or POST`, { headers: { allow: ALLOWED_HTTP_METHODS } });
   }
   const [, keyspace = "", type = "", key = "", name = "", ...more] = path.split("/").map(unescaped);
   const rest = more.length === 0 ? "" : more.join("/");
@@ -78,23 +78,24 @@ export async function readCall(
   if (type === "" || name === "" || (more.length > 0 && action === undefined)) {
     throw new HttpError(404, `path is ${path}, expected /KEYSPACE/TYPE/KEY/METHOD, with %2F for a / in the key`);
   }
-  checkKey(key);
+  checkObjectKey(key);
   const { inUrl, ignored } = parametersOf(search);
   if (method === "POST") {
     checkType(request);
-    if (!isNothing(inUrl)) throw invalid("a POST has ?args in its URL, expected the arguments in the body");
+    if (!isNothing(inUrl)) throw invalidArgument("a POST has ?args in its URL, expected the arguments in the body");
   }
   const body = await bodyOf(request, onBytes);
-  if (method !== "POST" && !isNothing(body)) throw invalid(`a ${method} has a body, expected the arguments in ?args=`);
+  if (method !== "POST" && !isNothing(body))
+    throw invalidArgument(`a ${method} has a body, expected the arguments in ?args=`);
   const isBare = method === "POST" && isNothing(body);
   const meant = ignored.find((other) => isBare || /^arg/i.test(other));
   if (meant !== undefined) {
     const expected = method === "POST" ? "the arguments in the body" : "args=[…]";
-    throw invalid(`the parameter ${JSON.stringify(meant)} of the URL is unknown, expected ${expected}`);
+    throw invalidArgument(`the parameter ${JSON.stringify(meant)} of the URL is unknown, expected ${expected}`);
   }
   const [what, text] = method === "POST" ? ["the body", body] : ["args", inUrl];
   const list = text.trim() === "" ? [] : valueFromJson(text, what);
-  if (!Array.isArray(list)) throw invalid(`${what} must be a list of the arguments, such as [100]`);
+  if (!Array.isArray(list)) throw invalidArgument(`${what} must be a list of the arguments, such as [100]`);
   const args = encodeValue(list, `the arguments of ${type}.${name}`);
   if (args.length <= LIMITS.objectArgumentBytesMax) return { keyspace, type, key, name, args, action, ignored };
   const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectArgumentBytesMax}`;
@@ -111,7 +112,7 @@ function unescaped(segment: string): string {
   try {
     return decodeURIComponent(segment);
   } catch {
-    throw invalid(`${segment} in the path is not percent-encoded UTF-8; write a % as %25`);
+    throw invalidArgument(`${segment} in the path is not percent-encoded UTF-8; write a % as %25`);
   }
 }
 
@@ -124,11 +125,11 @@ function parametersOf(search: string): { readonly inUrl: string; readonly ignore
   const parameters = new URLSearchParams(search);
   const ignored = [...parameters.keys()].filter((name) => name !== "args" && !name.startsWith("_"));
   const [args = "", ...more] = parameters.getAll("args");
-  if (more.length > 0) throw invalid("the URL has args more than once, expected one list: args=[1,2]");
+  if (more.length > 0) throw invalidArgument("the URL has args more than once, expected one list: args=[1,2]");
   // URLSearchParams replaces bytes that are not UTF-8 with U+FFFD. So the URL is invalid if `args` has more of these
   // characters than the URL encodes explicitly.
   if (args.split("\ufffd").length > search.split(/%ef%bf%bd/i).length) {
-    throw invalid("args in the URL is not percent-encoded UTF-8; write a % as %25");
+    throw invalidArgument("args in the URL is not percent-encoded UTF-8; write a % as %25");
   }
   return { inUrl: args, ignored };
 }
@@ -190,13 +191,13 @@ function textOf(body: Buffer, type: string): string {
   // Fast path for the usual body, a JSON array in ASCII, which needs no decoder. A decoder is slow to create.
   const plain = body.toString("latin1");
   if (/^\[[ -~\n]*$/.test(plain)) return plain;
-  const problem = encodingProblem(body);
-  if (problem !== undefined) throw invalid(`the body is ${problem}: send it as plain UTF-8`);
+  const problem = detectUnreadableFormat(body);
+  if (problem !== undefined) throw invalidArgument(`the body is ${problem}: send it as plain UTF-8`);
   let text: string;
   try {
-    text = decodeText(body, "the body");
+    text = decodeTextFile(body, "the body");
   } catch {
-    throw invalid("the body is not UTF-8");
+    throw invalidArgument("the body is not UTF-8");
   }
   // Other character sets agree with UTF-8 only on ASCII.
   const charset = /;\s*charset="?([^";\s]+)/i.exec(type)?.[1] ?? "utf-8";

@@ -9,7 +9,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { oncePerMinute } from "../../../shared/env/line-budget.js";
 
 /** The limits on connections on which the server waits for the client. */
-export interface WaitingLimits {
+export interface WaitingConnectionLimits {
   readonly connections: number;
   /** Size of all incomplete bodies and unread answers together. */
   readonly bytes: number;
@@ -23,7 +23,7 @@ interface Connection {
 /** Limits the HTTP connections on which the server waits for the client, by closing those that have waited longest. */
 export class WaitingConnections {
   readonly #env: Pick<Env, "now" | "logger">;
-  readonly #limits: WaitingLimits;
+  readonly #limits: WaitingConnectionLimits;
   readonly #mayLog: (kind: string) => boolean;
   /** The number of calls in progress on each open connection. A client can pipeline several requests. */
   readonly #calls = new Map<Connection, number>();
@@ -33,7 +33,7 @@ export class WaitingConnections {
   readonly #held = new Map<Connection, number>();
   #bytes = 0;
 
-  constructor(env: Pick<Env, "now" | "logger">, limits: WaitingLimits) {
+  constructor(env: Pick<Env, "now" | "logger">, limits: WaitingConnectionLimits) {
     this.#env = env;
     this.#limits = limits;
     this.#mayLog = oncePerMinute(env.now);
@@ -83,7 +83,7 @@ export class WaitingConnections {
     this.#close(longest, "connections");
   }
 
-  #close(connection: Connection, limit: keyof WaitingLimits): void {
+  #close(connection: Connection, limit: keyof WaitingConnectionLimits): void {
     if (this.#mayLog(limit)) {
       const fields = { [limit]: this.#limits[limit] };
       this.#env.logger.warn(fields, "idle or stalled HTTP clients have reached a limit; the oldest are disconnected");

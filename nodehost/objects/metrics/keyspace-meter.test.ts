@@ -1,14 +1,14 @@
 /** What a host counts and measures of its objects, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TextMetrics } from "../../../shared/env/text-metrics.js";
-import { OBJECT_ROWS_MAX, OTHER_ROW_NAME } from "../../../shared/types/object-reports.js";
+import { PrometheusTextMetrics } from "../../../shared/env/text-metrics.js";
+import { OBJECT_STATS_ROWS_MAX, OTHER_STATS_ROW_NAME } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, Refusal } from "../../objects.js";
 import { readTaskError } from "../run/failures.js";
 import { MethodCounters } from "../run/method-counters.js";
 import { AnswerKind } from "../state/outcome.js";
-import { KeyspaceMeter, type Measured } from "./keyspace-meter.js";
+import { KeyspaceMeter, type MeteredObjectReplica } from "./keyspace-meter.js";
 import { objectMetrics } from "./object-metrics.js";
 
 const Job = defineObject("job", {
@@ -29,11 +29,15 @@ const Job = defineObject("job", {
   queries: { n: ({ state }) => state.n },
 });
 
-function meterOf(now: () => number, replicas: () => Iterable<Measured>, keyspaceOf = (): string | undefined => "main") {
+function meterOf(
+  now: () => number,
+  replicas: () => Iterable<MeteredObjectReplica>,
+  keyspaceOf = (): string | undefined => "main",
+) {
   return new KeyspaceMeter({ now, replicas, keyspaceOf, showsKeys: true });
 }
 
-function counted(meter: MethodCounters): Measured[] {
+function counted(meter: MethodCounters): MeteredObjectReplica[] {
   return [{ shardId: 1, takeRuns: () => meter.take(), figures: () => undefined }];
 }
 
@@ -121,15 +125,17 @@ test("labels are bounded, hold no keys, and are escaped", () => {
     () => 0,
     () => counted(runs),
   );
-  for (let i = 0; i < OBJECT_ROWS_MAX + 3; i++)
+  for (let i = 0; i < OBJECT_STATS_ROWS_MAX + 3; i++)
     runs.count({ type: "job", name: `a"\\\n\tü${i}` }, "secret", AnswerKind.Failed, 1e9);
   const measurement = meter.measure();
-  assert.equal(measurement.runs.length, OBJECT_ROWS_MAX + 1);
-  const text = new TextMetrics();
+  assert.equal(measurement.runs.length, OBJECT_STATS_ROWS_MAX + 1);
+  const text = new PrometheusTextMetrics();
   for (const family of objectMetrics(measurement)) text.family(family);
   const lines = text.render().split("\n");
   assert.ok(
-    lines.includes(`drumline_object_runs_total{keyspace="main",type="${OTHER_ROW_NAME}",method="",outcome="failed"} 3`),
+    lines.includes(
+      `drumline_object_runs_total{keyspace="main",type="${OTHER_STATS_ROW_NAME}",method="",outcome="failed"} 3`,
+    ),
   );
   assert.ok(
     lines.includes(

@@ -2,17 +2,18 @@
  * Adds up the counts of a host's replicas by keyspace, for the host's reports and metrics. It does no work until a
  * report or the metrics are requested.
  *
- * Invariant: whatever the application does, each table has at most `OBJECT_ROWS_MAX` rows, and one more per keyspace.
+ * Invariant: whatever the application does, each table has at most `OBJECT_STATS_ROWS_MAX` rows, and one more per
+ * keyspace.
  */
 import type { ShardId } from "../../../shared/types/ids.js";
 import {
-  addRuns,
+  addRunCounts,
   type FailingCounts,
   type HotKey,
   type KeyspaceReport,
   type MethodName,
-  OBJECT_ROWS_MAX,
-  OTHER_ROW_NAME,
+  OBJECT_STATS_ROWS_MAX,
+  OTHER_STATS_ROW_NAME,
   REPORTED_KEYSPACES_MAX,
   type ShardBudget,
 } from "../../../shared/types/object-reports.js";
@@ -22,7 +23,7 @@ import { CLOCK_AHEAD_WARNING_MS } from "../tasks/shard-clock.js";
 import type { ObjectShardStats } from "./shard-figures.js";
 
 /** The part of a replica that the meter reads. */
-export interface Measured {
+export interface MeteredObjectReplica {
   readonly shardId: ShardId;
   readonly takesCalls?: boolean;
   takeRuns(): MethodRunCounts;
@@ -30,9 +31,9 @@ export interface Measured {
 }
 
 /** The dependencies and settings of a `KeyspaceMeter`. */
-export interface MeterOptions {
+export interface KeyspaceMeterOptions {
   readonly now: () => number;
-  readonly replicas: () => Iterable<Measured>;
+  readonly replicas: () => Iterable<MeteredObjectReplica>;
   /** Returns the shard's keyspace: "" if the shard has none, and undefined while the keyspace is not known. */
   readonly keyspaceOf: (shardId: ShardId) => string | undefined;
   readonly showsKeys: boolean;
@@ -70,7 +71,7 @@ export interface LeaderShardTotals {
 }
 
 /** The metrics of a host's objects at one moment. */
-export interface Measurement {
+export interface HostObjectStats {
   /** All keyspaces that have a replica here. */
   readonly keyspaces: ReadonlyMap<string, LeaderShardTotals>;
   readonly objects: readonly Row<{ count: number }>[];
@@ -97,22 +98,22 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 
 /** Adds up the counts of a host's object replicas by keyspace, for its reports and its metrics. */
 export class KeyspaceMeter {
-  readonly #options: MeterOptions;
+  readonly #options: KeyspaceMeterOptions;
   readonly #totals = new Tables(emptyTimedRuns);
   /**
    * Each replica's last known keyspace. With it, the replica's final runs are still counted after a split has removed
    * the replica from the keyspace.
    */
-  readonly #lastKeyspaces = new WeakMap<Measured, string>();
+  readonly #lastKeyspaces = new WeakMap<MeteredObjectReplica, string>();
   #slices: Slice[] = [];
   #measuredMs: number;
 
-  constructor(options: MeterOptions) {
+  constructor(options: KeyspaceMeterOptions) {
     this.#options = options;
     this.#measuredMs = options.now();
   }
 
-  measure(): Measurement {
+  measure(): HostObjectStats {
     const keyspaces = new Map<string, LeaderShardTotals>();
     const objects = new Tables(() => ({ count: 0 }));
     const failing = new Tables<FailingCounts>(() => ({ count: 0, stopped: 0 }));
@@ -153,7 +154,7 @@ export class KeyspaceMeter {
     const { keyspaces, objects, failing, givenUp } = this.measure();
     const recent = new Tables(emptyTimedRuns);
     for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
-      addRuns(recent.row(row.keyspace, row.type, row.method), row);
+      addRunCounts(recent.row(row.keyspace, row.type, row.method), row);
     }
     const runs = recent.rows;
     const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
@@ -223,7 +224,8 @@ class Tables<Counts extends object> {
     const id = JSON.stringify([keyspace, type, method]);
     const known = this.#rows.get(id);
     if (known !== undefined) return known;
-    if (this.#rows.size >= OBJECT_ROWS_MAX && type !== OTHER_ROW_NAME) return this.row(keyspace, OTHER_ROW_NAME, "");
+    if (this.#rows.size >= OBJECT_STATS_ROWS_MAX && type !== OTHER_STATS_ROW_NAME)
+      return this.row(keyspace, OTHER_STATS_ROW_NAME, "");
     const row = { keyspace, type, method, ...this.#create() };
     this.#rows.set(id, row);
     return row;
@@ -286,7 +288,7 @@ function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: MethodR
   for (const [type, methods] of runs) {
     for (const [name, counts] of methods) {
       const row = tables.row(keyspace, type, taskDisplayName(name));
-      addRuns(row, counts);
+      addRunCounts(row, counts);
       row.sumMs += counts.sumMs;
     }
   }

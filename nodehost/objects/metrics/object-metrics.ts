@@ -7,7 +7,7 @@ import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/e
 import { MS_PER_SECOND } from "../../../shared/env/text-metrics.js";
 import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
 import type { TimedRuns } from "../run/method-counters.js";
-import type { LeaderShardTotals, Measurement, Row } from "./keyspace-meter.js";
+import type { HostObjectStats, LeaderShardTotals, Row } from "./keyspace-meter.js";
 
 const DATA_GAUGES = [
   ["object_rows", "rows", "Collection rows, including deleted rows that are not freed yet, by keyspace"],
@@ -30,7 +30,7 @@ const DATA_GAUGES = [
 ] as const;
 
 /** Returns all object metrics, including those that have no series. */
-export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Measurement): MetricFamily[] {
+export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: HostObjectStats): MetricFamily[] {
   const ofKeyspaces = (read: (led: LeaderShardTotals) => number): MetricSample[] =>
     [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
   return [
@@ -107,7 +107,7 @@ export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Me
 }
 
 /** Returns the change log metrics. A keyspace without a change log has no series. */
-function changeLogMetrics(keyspaces: Measurement["keyspaces"]): MetricFamily[] {
+function changeLogMetrics(keyspaces: HostObjectStats["keyspaces"]): MetricFamily[] {
   const logs = [...keyspaces].flatMap(([keyspace, { changeLog }]) =>
     changeLog ? { labels: { keyspace }, ...changeLog } : [],
   );

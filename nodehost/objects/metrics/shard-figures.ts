@@ -13,7 +13,7 @@ import { sentAtMs } from "../state/outbox.js";
 import { isPaused } from "../state/shard-state.js";
 import { taskDisplayName } from "../state/task.js";
 import type { OutboxSender } from "../tasks/courier.js";
-import type { Scheduler } from "../tasks/scheduler.js";
+import type { TaskScheduler } from "../tasks/scheduler.js";
 import { aheadMs } from "../tasks/shard-clock.js";
 
 /** The metrics of one object shard, as its leader measures them. */
@@ -60,7 +60,7 @@ export interface ObjectShardStats {
 }
 
 interface Workers {
-  readonly scheduler: Pick<Scheduler, "nextDueMs">;
+  readonly scheduler: Pick<TaskScheduler, "nextDueMs">;
   readonly courier: Pick<OutboxSender, "fullness">;
   readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
   readonly waiting: Pick<BlockedTasks, "objects" | "bytes">;
@@ -71,7 +71,7 @@ interface Workers {
 const OVERDUE_MS = 1_000;
 
 /** Measures the objects and pending tasks of one shard, if this replica is its leader. */
-export class ShardGauge {
+export class ObjectShardMeter {
   readonly #replica: ReplicaPort;
   readonly #workers: Workers;
   /** Since this time, every measurement has found overdue tasks. The time is from the host's monotonic clock. */

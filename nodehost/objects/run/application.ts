@@ -12,13 +12,13 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { copyAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
+import { copyStateAsStored, isRefusal, type ObjectDefinition, type Refusal } from "../../../shared/objects/define.js";
 import type { FollowedCollection } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { detectThenable, WrongArguments } from "../../../shared/objects/schemas.js";
 import {
   copyValue,
-  EXACT,
+  EXACT_ENCODING,
   encodeWith,
   type StateContainer,
   supportsExactValues,
@@ -26,8 +26,8 @@ import {
 } from "../../../shared/objects/value.js";
 import { formatPropertyPath } from "../../../shared/objects/value-kinds.js";
 import { SlowCallLogger } from "../../../shared/scheduling/slow-calls.js";
-import { logFieldsOf } from "../../../shared/text/thrown.js";
-import { FEATURE_LEVEL, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
+import { errorLogFields } from "../../../shared/text/thrown.js";
+import { FEATURE_LEVEL_MAX, levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
@@ -39,14 +39,20 @@ import {
   contextOf,
   ENCODER_BYTES_MAX,
   encodeCallValue,
-  finalChanges,
+  encodeFinalStateChanges,
   type MethodRun,
   takeBytesWithinLimit,
   warnOfUnversionedTasks,
 } from "./context.js";
-import { declarationOf } from "./declarations.js";
-import { EffectHost, type EffectHostOptions } from "./effect-host.js";
-import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
+import { indexDeclarationOf } from "./declarations.js";
+import { EffectLimiter, type EffectLimiterOptions } from "./effect-host.js";
+import {
+  ERROR_CHARS_MAX,
+  FailureRecorder,
+  ownErrorMessageOf,
+  thrownTextAndStack,
+  thrownValueText,
+} from "./failures.js";
 import {
   argumentsOf,
   type Invocation,
@@ -58,7 +64,7 @@ import {
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import { checkRowMigrationSupported, migratedRow, type OlderRow } from "./row-migration.js";
-import { CollectionWarnings, Warnings } from "./warnings.js";
+import { CollectionWarnings, MethodWarnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -79,7 +85,7 @@ export interface ApplicationOptions {
   readonly hostId?: string;
   /** Whether replicas count runs per object key. Default false. */
   readonly countsKeys?: boolean;
-  readonly effects?: EffectHostOptions;
+  readonly effects?: EffectLimiterOptions;
   /** Warns when a command inserts a row that a running `follow` would miss. Meant for tests. Default false. */
   readonly checksLateRows?: boolean;
   /** Receives the application's errors. It must not throw. */
@@ -104,15 +110,15 @@ export class AuthorizeFailure extends OpError {
 }
 
 /** The answer of a task that has nothing to do. */
-export const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
+export const EMPTY_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
 /** Runs the application's code on a host, such as commands, queries and `authorize`, and catches its exceptions. */
 export class Application {
-  readonly failures: Failures;
+  readonly failures: FailureRecorder;
   readonly countsKeys: boolean;
-  readonly effects: EffectHost;
+  readonly effects: EffectLimiter;
   readonly random: Env["random"];
-  readonly warnings: Warnings;
+  readonly warnings: MethodWarnings;
   readonly slowCalls: SlowCallLogger;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
@@ -131,10 +137,10 @@ export class Application {
     this.#options = options;
     this.#rowWarnings = new CollectionWarnings(env.logger, options.checksLateRows === true);
     this.random = env.random;
-    this.warnings = new Warnings(env.logger);
+    this.warnings = new MethodWarnings(env.logger);
     this.slowCalls = new SlowCallLogger(env.logger);
-    this.failures = new Failures(options.hostId ?? "", options.onError);
-    this.effects = new EffectHost(options.effects ?? {});
+    this.failures = new FailureRecorder(options.hostId ?? "", options.onError);
+    this.effects = new EffectLimiter(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
   }
 
@@ -188,8 +194,8 @@ export class Application {
     const { indexes, collections } = method.definition;
     // A query's answer is not stored, so it may use the newest formats, whatever the shard's feature level. This
     // matters for a new shard, which answers queries before it has raised its feature level.
-    const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
-    const result = unchangedRunResult(NO_ANSWER);
+    const level = kind === "query" ? FEATURE_LEVEL_MAX : subject.machine.level;
+    const result = unchangedRunResult(EMPTY_ANSWER);
     let running: MethodRun | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, invocation.kind !== undefined);
@@ -230,7 +236,7 @@ export class Application {
       const polluted = restorePrototype(inherited);
       if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
       if (kind === "query") this.#checkQuery(method, draft);
-      else result.changes = finalChanges(context.state, running, this.#writer);
+      else result.changes = encodeFinalStateChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
       if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
         checkRowMigrationSupported(rows.stored, method.definition);
@@ -305,7 +311,7 @@ export class Application {
   #indexedOf(definition: ObjectDefinition, state: StateContainer, level: number): ObjectIndexValues {
     let known = this.#declarations.get(definition);
     if (known?.level !== level) {
-      known = { level, declaration: declarationOf(definition, level) };
+      known = { level, declaration: indexDeclarationOf(definition, level) };
       this.#declarations.set(definition, known);
     }
     const { version, names, versions } = known.declaration;
@@ -328,7 +334,7 @@ export class Application {
   }
 
   /** Converts a value that the application has thrown into an answer. An exception is logged unless `logs` is false. */
-  failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL } = {}): Answer {
+  failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL_MAX } = {}): Answer {
     try {
       return {
         error,
@@ -336,7 +342,11 @@ export class Application {
       };
     } catch {
       // Inspecting the thrown value has itself thrown, from a getter or a proxy.
-      return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}`), thrown: detailsOf(error), error };
+      return {
+        ...failedAnswer(`${what}, ${this.#logged(error, what, key, logs)}`),
+        thrown: thrownTextAndStack(error),
+        error,
+      };
     }
   }
 
@@ -352,18 +362,21 @@ export class Application {
     if (error instanceof WrongArguments) {
       const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key, logs)}` : error.message;
       return {
-        ...failure(text, AnswerKind.WrongArguments),
-        ...("cause" in error && { thrown: detailsOf(error.cause), error: error.cause }),
+        ...failedAnswer(text, AnswerKind.WrongArguments),
+        ...("cause" in error && { thrown: thrownTextAndStack(error.cause), error: error.cause }),
       };
     }
     // A Drumline error, for example from a call that an effect has made. Its code and cause become the failure message.
     if (isOpError(error) && error.code !== "DL_ERR_INVALID_ARGUMENT")
-      return { ...failure(reasonOf(error)), thrown: detailsOf(error) };
+      return { ...failedAnswer(ownErrorMessageOf(error)), thrown: thrownTextAndStack(error) };
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
-      return failure(reasonOf(error));
+      return failedAnswer(ownErrorMessageOf(error));
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
-    return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}${hint}`), thrown: detailsOf(error) };
+    return {
+      ...failedAnswer(`${what}, ${this.#logged(error, what, key, logs)}${hint}`),
+      thrown: thrownTextAndStack(error),
+    };
   }
 
   #refused(refusal: Refusal, what: string, key: string, level: number): Answer {
@@ -382,13 +395,13 @@ export class Application {
   #logged(error: unknown, what: string, key: string, logs = true): string {
     const errorId = this.#env.random.hex(4);
     if (logs)
-      this.#env.logger.error({ errorId, method: what, key, ...logFieldsOf(error) }, "a command or query failed");
-    return this.#options.showErrors === true ? `${errorId}: ${textOf(error)}` : errorId;
+      this.#env.logger.error({ errorId, method: what, key, ...errorLogFields(error) }, "a command or query failed");
+    return this.#options.showErrors === true ? `${errorId}: ${thrownValueText(error)}` : errorId;
   }
 }
 
 /** Builds the answer of a failed run. The text is truncated to `ERROR_CHARS_MAX`. */
-export function failure(text: string, kind: number = AnswerKind.Failed): Answer {
+export function failedAnswer(text: string, kind: number = AnswerKind.Failed): Answer {
   return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
 }
 
@@ -475,10 +488,7 @@ function requireSync(value: unknown, what: string): unknown {
  * Returns an error message if the shard's indexes were built by a newer version of the type than this host has. This
  * can happen only below feature level 4.
  */
-export function indexVersionBlockReason(
-  { data }: ShardMachine,
-  { name, version }: ObjectDefinition,
-): string | undefined {
+export function indexesTooNewReason({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
@@ -487,15 +497,15 @@ export function indexVersionBlockReason(
 }
 
 /**
- * Returns an error message if a shard at this feature level cannot store the state. `stateOf` does not check that,
- * because a query or an index may use an initial or migrated state that is never stored.
+ * Returns an error message if a shard at this feature level cannot store the state. `stateForDefinition` does not check
+ * that, because a query or an index may use an initial or migrated state that is never stored.
  */
-export function levelBlockReason(level: number, state: StateContainer, type: string): string | undefined {
+export function levelTooLowForStateReason(level: number, state: StateContainer, type: string): string | undefined {
   try {
-    if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT, level);
+    if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT_ENCODING, level);
     return undefined;
   } catch (error) {
-    return reasonOf(error);
+    return ownErrorMessageOf(error);
   }
 }
 
@@ -503,16 +513,20 @@ export function levelBlockReason(level: number, state: StateContainer, type: str
  * Returns an object's state for the definition's version: the initial state if the object does not exist, or the
  * migrated state if another version wrote it.
  */
-export function stateOf(stored: StoredObject | undefined, definition: ObjectDefinition, level: number): StateContainer {
+export function stateForDefinition(
+  stored: StoredObject | undefined,
+  definition: ObjectDefinition,
+  level: number,
+): StateContainer {
   const { name, version, initial, migrate } = definition;
   const exact = supportsExactValues(level);
   // Skip the strict check for the initial state: if it would fail that check, `defineObject` has already warned.
-  if (stored === undefined) return copyAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
+  if (stored === undefined) return copyStateAsStored(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
   const migrated = requireSync(
     Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
     `${name}.migrate`,
   );
-  return copyAsStored(migrated, `${name}: the migrated state`, { exact, strict: true });
+  return copyStateAsStored(migrated, `${name}: the migrated state`, { exact, strict: true });
 }

@@ -82,11 +82,11 @@ export function overloadedTargetReason(
 }
 
 /** A callback that returns the reason why a task must wait, or undefined once it can run. */
-export type Backpressure = () => string | undefined;
+export type BackpressureCheck = () => string | undefined;
 
 /** The tasks that wait for capacity to send, by object. Only the runner has such tasks. */
 export class BlockedTasks {
-  readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: Backpressure }>();
+  readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: BackpressureCheck }>();
   #bytes = 0;
 
   get isEmpty(): boolean {
@@ -98,11 +98,11 @@ export class BlockedTasks {
     return this.#bytes;
   }
 
-  get objects(): Iterable<{ readonly tasks: readonly Task[]; readonly backpressure: Backpressure }> {
+  get objects(): Iterable<{ readonly tasks: readonly Task[]; readonly backpressure: BackpressureCheck }> {
     return this.#objects.values();
   }
 
-  add(task: Task, backpressure: Backpressure): void {
+  add(task: Task, backpressure: BackpressureCheck): void {
     if (!this.#objects.has(objectIdOf(task))) this.#objects.set(objectIdOf(task), { tasks: [], backpressure });
     this.joins(task);
   }

@@ -18,11 +18,11 @@ import {
   describeWithoutContent,
   encodeRowKey,
   intersectRanges,
-  justAfter,
   type KeyRange,
   rangeWithPrefix,
+  successorKey,
 } from "../../../shared/objects/order.js";
-import { decodeValue, type Encoding, ValueWriter } from "../../../shared/objects/value.js";
+import { decodeValue, type ValueEncoding, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../state/draft-part.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
@@ -37,7 +37,7 @@ export interface CollectionRunContext {
   readonly method: Method;
   readonly warnings: CollectionWarnings;
   readonly rows: RowDraft;
-  readonly draft: Encoding["draft"];
+  readonly draft: ValueEncoding["draft"];
   /** The feature level of the shard. */
   readonly level: number;
   /**
@@ -172,7 +172,7 @@ function encodeRow(value: unknown, what: string, { draft, level }: CollectionRun
 
 function rangeOf({ after, before, prefix, reverse }: Readonly<Record<string, unknown>>, what: string): KeyRange {
   const range = {
-    from: after === undefined ? undefined : justAfter(encodeRowKey(after, `after of ${what}`)),
+    from: after === undefined ? undefined : successorKey(encodeRowKey(after, `after of ${what}`)),
     to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
     reverse: checkBooleanOption(reverse, `reverse of ${what}`),
   };

@@ -5,7 +5,7 @@
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { DataChanges, ObjectIndexValues } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
@@ -17,17 +17,17 @@ import type { StoredObject } from "../state/stored-object.js";
 import {
   type Completion,
   CompletionKind,
-  DROPPED,
+  createReplyTask,
+  DROPPED_ERROR_CODE,
   type Effect,
   type Envelope,
   effectNameOfTask,
   plainMessage,
-  replyTo,
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import {
-  AWAITS_VERSION_MS,
+  AWAITS_VERSION_DUE_MS,
   qualifiedEffectName,
   qualifiedMethodName,
   type Task,
@@ -36,22 +36,22 @@ import {
 } from "../state/task-store.js";
 import {
   type Application,
-  failure,
-  indexVersionBlockReason,
-  levelBlockReason,
-  NO_ANSWER,
-  stateOf,
+  EMPTY_ANSWER,
+  failedAnswer,
+  indexesTooNewReason,
+  levelTooLowForStateReason,
+  stateForDefinition,
   unchangedRunResult,
   writesState,
 } from "./application.js";
-import { type Backpressure, SenderKind, senderKindOf } from "./backpressure.js";
+import { type BackpressureCheck, SenderKind, senderKindOf } from "./backpressure.js";
 import { outcomeTooLargeMessage } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
-import { activityOfTask, conditionBlocks, taskVersionBlockReason } from "./gate.js";
-import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
+import { activityOfTask, conditionBlocks, taskTooNewReason } from "./gate.js";
+import { FIXED_BUDGETS, heapHint, type ShardMemoryBudgets } from "./heap-budgets.js";
 import type { MethodTarget, RunResult } from "./method.js";
-import { taskPauseMs } from "./retry-delays.js";
+import { taskRetryDelayMs } from "./retry-delays.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in a log entry, excluding its answer. */
@@ -65,7 +65,7 @@ export class CommandBatch implements MethodTarget {
   readonly stored: StoredObject | undefined;
   readonly #type: string;
   readonly #key: string;
-  readonly #budgets: Budgets;
+  readonly #budgets: ShardMemoryBudgets;
   #calls: readonly CallResult[] = EMPTY_LIST;
   #tasks: readonly TaskResult[] = EMPTY_LIST;
   #sent: readonly Envelope[] = EMPTY_LIST;
@@ -164,7 +164,11 @@ export class CommandBatch implements MethodTarget {
   state(definition: ObjectDefinition): StateContainer {
     if (!this.#hasState) {
       const { level } = this.machine;
-      this.#state = stateOf(this.#stateChange === StateChange.Removed ? undefined : this.stored, definition, level);
+      this.#state = stateForDefinition(
+        this.#stateChange === StateChange.Removed ? undefined : this.stored,
+        definition,
+        level,
+      );
       this.#hasState = true;
       this.#version = definition.version;
     }
@@ -232,7 +236,7 @@ export class CommandBatch implements MethodTarget {
 
   outcome(): Outcome {
     const stateChange = this.#stateChange;
-    const whole = stateChange === StateChange.Whole ? encodeWith(this.#current(), "state", EXACT) : undefined;
+    const whole = stateChange === StateChange.Whole ? encodeWith(this.#current(), "state", EXACT_ENCODING) : undefined;
     return {
       type: this.#type,
       key: this.#key,
@@ -275,16 +279,17 @@ export class CommandBatch implements MethodTarget {
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
-      const reason = levelBlockReason(this.machine.level, next, this.#type);
-      if (reason !== undefined) return failure(reason);
-      size = encodeWith(next, "state", EXACT).length;
+      const reason = levelTooLowForStateReason(this.machine.level, next, this.#type);
+      if (reason !== undefined) return failedAnswer(reason);
+      size = encodeWith(next, "state", EXACT_ENCODING).length;
     }
     const tooLarge = stateTooLargeReason(this.#type, size);
-    if (tooLarge !== undefined) return failure(tooLarge);
+    if (tooLarge !== undefined) return failedAnswer(tooLarge);
     const isWhole = isNew || this.#stateChange === StateChange.Whole;
     if (rowBytes > 0) {
       const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
-      if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLargeMessage(`a command of ${this.#type}`));
+      if (bytes > LIMITS.objectOutcomeBytesMax)
+        return failedAnswer(outcomeTooLargeMessage(`a command of ${this.#type}`));
       this.#rows?.commit();
     }
     // Only the index values of the last command are written, so their size replaces the size of the earlier values.
@@ -320,25 +325,26 @@ export interface TaskRunDeps {
 }
 
 /** True if the method has failed. Returning a value or throwing a `Refusal` does not count as failing. */
-export function hasFailed({ kind }: Answer): boolean {
+export function isFailedAnswer({ kind }: Answer): boolean {
   return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
 /**
  * Runs a task in the batch, and replies if the task is an ask (a message that expects a reply). If the task must wait
- * for capacity, nothing is recorded, and the result is a `Backpressure` callback instead of an answer.
+ * for capacity, nothing is recorded, and the result is a `BackpressureCheck` callback instead of an answer.
  */
 export function runTask(
   task: Task,
   batch: CommandBatch,
   parts: TaskRunDeps,
-  untilSpace?: Backpressure,
-): Answer | Backpressure {
+  untilSpace?: BackpressureCheck,
+): Answer | BackpressureCheck {
   const { application, courier } = parts;
-  const newer = taskVersionBlockReason(batch.machine, task, batch.stored);
-  const result = newer === undefined ? runMethod(task, batch, parts) : unchangedRunResult(failure(newer));
+  const newer = taskTooNewReason(batch.machine, task, batch.stored);
+  const result = newer === undefined ? runMethod(task, batch, parts) : unchangedRunResult(failedAnswer(newer));
   const ofTask = senderKindOf(task, result.sentBytes);
-  const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
+  const reply =
+    task.kind === TaskKind.Ask && !isFailedAnswer(result.answer) ? createReplyTask(task, result.answer) : undefined;
   if (reply !== undefined) {
     result.sent = [...(result.sent ?? []), reply];
     result.sentBytes += taskSizeBytes(reply);
@@ -352,9 +358,9 @@ export function runTask(
   const answer = batch.keep(result);
   const { id, key, failures } = task;
   const { machine, now } = batch;
-  if (hasFailed(answer)) {
+  if (isFailedAnswer(answer)) {
     const waits = newer !== undefined && shardSupports(machine.level, "provenance");
-    const retryMs = waits ? AWAITS_VERSION_MS : now + taskPauseMs(key, failures, application.random);
+    const retryMs = waits ? AWAITS_VERSION_DUE_MS : now + taskRetryDelayMs(key, failures, application.random);
     const keepsDetails = shardSupports(machine.level, "failureDetails");
     batch.addTask({ id, retryMs, error: keepsDetails ? application.failures.textOfTask(answer, now) : answer.code });
   } else batch.addTask({ id, retryMs: 0, error: "" });
@@ -363,17 +369,19 @@ export function runTask(
 
 function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskRunDeps): RunResult {
   const { kind } = task;
-  if (kind === TaskKind.Expiry) return { ...unchangedRunResult(NO_ANSWER), removed: true };
+  if (kind === TaskKind.Expiry) return { ...unchangedRunResult(EMPTY_ANSWER), removed: true };
   const definition = batch.machine.definitions.get(task.type);
   const methods = definition && application.methods(definition);
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
     return unchangedRunResult(
-      isDiscardableResult(task, definition) ? NO_ANSWER : failure(`the module has no ${qualifiedMethodName(task)}`),
+      isDiscardableResult(task, definition)
+        ? EMPTY_ANSWER
+        : failedAnswer(`the module has no ${qualifiedMethodName(task)}`),
     );
   }
-  const reason = crashGuard.blockReason(task) ?? indexVersionBlockReason(batch.machine, method.definition);
-  if (reason !== undefined) return unchangedRunResult(failure(reason));
+  const reason = crashGuard.blockReason(task) ?? indexesTooNewReason(batch.machine, method.definition);
+  if (reason !== undefined) return unchangedRunResult(failedAnswer(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);
 }
@@ -390,5 +398,5 @@ export function isDiscardableResult(task: Task, definition: ObjectDefinition | u
 }
 
 function isDropped({ kind, code }: Completion): boolean {
-  return kind === CompletionKind.Unknown && code === DROPPED;
+  return kind === CompletionKind.Unknown && code === DROPPED_ERROR_CODE;
 }

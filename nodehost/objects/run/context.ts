@@ -5,23 +5,28 @@
  */
 
 import type { Random } from "../../../shared/env/env.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey, isObjectDefinition, type ObjectDefinition, TIME_MAX_MS } from "../../../shared/objects/define.js";
+import {
+  checkObjectKey,
+  DATE_MAX_MS,
+  isObjectDefinition,
+  type ObjectDefinition,
+} from "../../../shared/objects/define.js";
 import { describeWithoutContent } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
-import { PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
+import { PORTABLE_ENCODING, ValueWriter } from "../../../shared/objects/value.js";
 import { levelNeededMessage, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import type { Provenance } from "../state/provenance.js";
-import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import { type Envelope, EXPIRY_LABEL, EXPIRY_TASK_NAME, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { taskSizeBytes } from "../state/task-store.js";
-import { textOf } from "./failures.js";
+import { thrownValueText } from "./failures.js";
 import { type Invocation, type Method, type MethodTarget, type RunResult, storedVersionOfTask } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
-import type { Warnings } from "./warnings.js";
+import type { MethodWarnings } from "./warnings.js";
 import { TaskIdGenerator } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
@@ -47,7 +52,7 @@ export interface MethodRun {
   readonly rows: RowDraft | undefined;
   readonly result: RunResult;
   readonly random: Pick<Random, "uuid">;
-  readonly warnings: Pick<Warnings, "once">;
+  readonly warnings: Pick<MethodWarnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The id generator for new tasks. Created when the command first needs an id. */
   ids: TaskIdGenerator | undefined;
@@ -84,7 +89,7 @@ function commandContext(running: MethodRun, collections: object): { state: unkno
     start: (effect: unknown, ...args: unknown[]) => start(running, effect, args),
     cancel: definition.effects === undefined ? cancelNothing : cancelOf(running),
     schedule: (...given: unknown[]) => schedule(running, given),
-    unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
+    unschedule: (name: unknown) => cancel(running, "unschedule", checkTimerName(name)),
     expireAt: (timeMs: unknown) => expireAt(running, timeMs),
   };
   return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
@@ -131,7 +136,11 @@ function changesOf({ method, subject, draft }: MethodRun, writer: ValueWriter): 
  * Returns the encoded state changes of a command that has ended. `state` is `context.state` at that moment. Throws if
  * the command has made a change that would be lost.
  */
-export function finalChanges(state: unknown, running: MethodRun, writer: ValueWriter): Uint8Array | undefined {
+export function encodeFinalStateChanges(
+  state: unknown,
+  running: MethodRun,
+  writer: ValueWriter,
+): Uint8Array | undefined {
   const { method, draft, result, atRemoval } = running;
   if (state !== draft.state) {
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
@@ -185,14 +194,16 @@ function warnOfDelay({ method, subject, warnings }: MethodRun, what: string, tim
  */
 export function checkAlarmTime(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
   if (timeMs === undefined) return null;
-  if (alarm === undefined) throw invalid(`wakeAt needs a function alarm in the definition of ${name}`);
+  if (alarm === undefined) throw invalidArgument(`wakeAt needs a function alarm in the definition of ${name}`);
   return checkTimestamp(timeMs, "wakeAt", ", or undefined");
 }
 
 /** Checks a time, and rounds it up. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkTimestamp(timeMs: unknown, what: string, otherwise = ""): number {
-  if (typeof timeMs === "number" && timeMs <= TIME_MAX_MS) return Math.max(0, Math.ceil(timeMs));
-  throw invalid(`the time of ${what} is ${textOf(timeMs)}, expected a number of milliseconds since 1970${otherwise}`);
+  if (typeof timeMs === "number" && timeMs <= DATE_MAX_MS) return Math.max(0, Math.ceil(timeMs));
+  throw invalidArgument(
+    `the time of ${what} is ${thrownValueText(timeMs)}, expected a number of milliseconds since 1970${otherwise}`,
+  );
 }
 
 function send(running: MethodRun, message: Envelope): void {
@@ -263,20 +274,20 @@ function cancelOf(running: MethodRun): (effect: unknown) => void {
 
 /** The `cancel` of all types without effects. It is shared, so that their commands need not allocate a closure. */
 function cancelNothing(effect: unknown): never {
-  throw new Mistake(`cancel: this type has no effect "${textOf(effect)}", add it to effects`);
+  throw new Mistake(`cancel: this type has no effect "${thrownValueText(effect)}", add it to effects`);
 }
 
 function ownEffect({ name: type, effects = {} }: ObjectDefinition, name: unknown, what: string): string {
   if (typeof name === "string" && Object.hasOwn(effects, name)) return name;
   const names = Object.keys(effects).join(", ");
   const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
-  throw new Mistake(`${what}: "${type}" has no effect "${textOf(name)}", ${expected}`);
+  throw new Mistake(`${what}: "${type}" has no effect "${thrownValueText(name)}", ${expected}`);
 }
 
 function schedule(running: MethodRun, [timer, timeMs, command, ...args]: readonly unknown[]): void {
   const { definition } = running.method;
   checkAwaits(running, "schedule");
-  const label = timerName(timer);
+  const label = checkTimerName(timer);
   const dueMs = checkTimestamp(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   checkSchemas(definition, name, args, "schedule of");
@@ -294,7 +305,7 @@ function expireAt(running: MethodRun, timeMs: unknown): void {
   checkAwaits(running, "expireAt");
   const dueMs = checkTimestamp(timeMs, "expireAt", ", or undefined");
   warnOfDelay(running, "expireAt", dueMs);
-  addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING }, dueMs);
+  addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY_TASK_NAME, args: NOTHING }, dueMs);
 }
 
 /** Cancels a timer or the expiry. Does nothing below feature level 3, where there are no timers. */
@@ -353,10 +364,10 @@ function checkAwaits({ method, subject, draft, result }: MethodRun, what: string
 }
 
 /** Validates and returns the name of a timer. Throws DL_ERR_INVALID_ARGUMENT. */
-export function timerName(name: unknown): string {
+export function checkTimerName(name: unknown): string {
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name === "string" && name !== "" && name.length <= charsMax && name.isWellFormed()) return name;
-  throw invalid(
+  throw invalidArgument(
     `the name of a timer is ${describeWithoutContent(name)}, expected a string of 1 to ${charsMax} characters`,
   );
 }
@@ -372,7 +383,7 @@ function messageOf(running: MethodRun, what: string, [target, key, command, ...a
   if (!subject.machine.definitions.has(type)) {
     throw new Mistake(`${what}: the app has no object "${type}": export its definition`);
   }
-  checkKey(key);
+  checkObjectKey(key);
   const name = commandOf(target, command, what);
   checkSchemas(target, name, args, what === "ask" ? "ask of" : "send to");
   const bytes = encodeCallValue(args, `the arguments of ${type}.${name}`, subject.machine.level);
@@ -389,7 +400,7 @@ function messageOf(running: MethodRun, what: string, [target, key, command, ...a
 function commandOf({ name: type, commands }: ObjectDefinition, name: unknown, what: string): string {
   if (typeof name === "string" && Object.hasOwn(commands, name)) return name;
   const names = Object.keys(commands).join(", ");
-  throw new Mistake(`${what}: "${type}" has no command "${textOf(name)}", expected one of ${names}`);
+  throw new Mistake(`${what}: "${type}" has no command "${thrownValueText(name)}", expected one of ${names}`);
 }
 
 function checkSchemas(target: ObjectDefinition, name: string, args: readonly unknown[], what: string): void {
@@ -406,7 +417,7 @@ export function encodeCallValue(
   level: number,
   writer = new ValueWriter(ENCODER_BYTES_MAX),
 ): Uint8Array {
-  return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
+  return takeBytesWithinLimit(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE_ENCODING, level).value(value));
 }
 
 /** Takes the writer's bytes, or throws if there are more than `bytesMax`. */

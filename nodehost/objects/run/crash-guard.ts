@@ -13,12 +13,12 @@ import { crc32 } from "node:zlib";
 import { STABLE_ERROR_PHRASES, wasStoppedWithCodeHash } from "../../../shared/codec/older-peers.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { repairEntry, suspectEntry } from "../state/entry.js";
-import { isStopped, NEVER_MS, qualifiedMethodName, type Task } from "../state/task-store.js";
+import { taskCrashEntry, taskRepairEntry } from "../state/entry.js";
+import { isStopped, qualifiedMethodName, STOPPED_TASK_DUE_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
 import { isAwaitedVersionAvailable } from "./gate.js";
-import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
+import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /**
  * A task that crashes hosts is stopped. Once a method has `STOPPED_OF_OBJECT` stopped tasks on one object, its other
@@ -112,10 +112,10 @@ export class CrashGuard {
     const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
       if (!shardSupports(machine.level, "crashReports")) return LEVEL_POLL_MS;
-      if (!marker.hasHung) await commit(this.#replica, suspectEntry(task.id, marker.processId));
+      if (!marker.hasHung) await commitEntry(this.#replica, taskCrashEntry(task.id, marker.processId));
       if (marker.hasHung || (machine.tasks.suspects.get(task.id) ?? marker.processId) !== marker.processId) {
         const error = stopReason(task, marker);
-        await commit(this.#replica, repairEntry([{ id: task.id, retryMs: NEVER_MS, error }], []));
+        await commitEntry(this.#replica, taskRepairEntry([{ id: task.id, retryMs: STOPPED_TASK_DUE_MS, error }], []));
         env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "a task is stopped");
       }
     }

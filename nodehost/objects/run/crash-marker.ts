@@ -10,7 +10,7 @@ import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 /** The first byte of the marker file. `Hung` is written by the watchdog thread. */
-export const MarkerState = { None: 0, Begun: 1, Hung: 2 } as const;
+export const CrashMarkerState = { None: 0, Begun: 1, Hung: 2 } as const;
 const MARKER_BYTES = 28;
 
 /** The task that the marker file named when the previous process exited. */
@@ -40,13 +40,13 @@ export class CrashMarker {
   constructor(file: string, processId: number) {
     const bytes = this.#bytes;
     this.fd = openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
-    if (readSync(this.fd, bytes, 0, MARKER_BYTES, 0) === MARKER_BYTES && bytes[0] !== MarkerState.None) {
+    if (readSync(this.fd, bytes, 0, MARKER_BYTES, 0) === MARKER_BYTES && bytes[0] !== CrashMarkerState.None) {
       this.found = {
         shardId: bytes.readDoubleLE(8),
         taskId: bytes.readDoubleLE(16),
         code: bytes.readUInt32LE(4),
         processId: bytes.readUInt32LE(24),
-        hasHung: bytes[0] === MarkerState.Hung,
+        hasHung: bytes[0] === CrashMarkerState.Hung,
       };
     }
     bytes.writeUInt32LE(processId, 24);
@@ -57,14 +57,14 @@ export class CrashMarker {
     this.#bytes.writeUInt32LE(code, 4);
     this.#bytes.writeDoubleLE(shardId, 8);
     this.#bytes.writeDoubleLE(taskId, 16);
-    this.#write(MarkerState.Begun);
+    this.#write(CrashMarkerState.Begun);
   }
 
   /** Clears the marker, if it names a task of this shard. */
   end(shardId: ShardId): void {
     if (this.#shardId !== shardId) return;
     this.#shardId = undefined;
-    this.#write(MarkerState.None);
+    this.#write(CrashMarkerState.None);
   }
 
   close(): void {

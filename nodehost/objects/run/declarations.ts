@@ -4,10 +4,10 @@
  */
 import { crc32 } from "node:zlib";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { partsOfIndex } from "../../../shared/objects/index-definition.js";
+import { indexVersionAndFunction } from "../../../shared/objects/index-definition.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { IndexDeclaration } from "../state/data-changes.js";
-import type { Versions } from "../state/entry.js";
+import type { TypeVersions } from "../state/entry.js";
 import type { StoredIndex } from "../state/index-sets.js";
 import type { ShardMachine } from "../state/machine.js";
 
@@ -17,16 +17,18 @@ const SEPARATOR = "/";
 /**
  * Returns the names and versions of a definition's indexes. Below feature level 4, explicit index versions are ignored.
  */
-export function declarationOf({ version, indexes = {} }: ObjectDefinition, level: number): IndexDeclaration {
+export function indexDeclarationOf({ version, indexes = {} }: ObjectDefinition, level: number): IndexDeclaration {
   const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
-  const versions = sorted.map(([, index]) => partsOfIndex(index).version);
+  const versions = sorted.map(([, index]) => indexVersionAndFunction(index).version);
   const hasOwn = shardSupports(level, "indexVersions") && versions.some((own) => own > 0);
   return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
 }
 
 /** Returns a checksum of the source code of each index function, ignoring white space. A checksum is never 0. */
-export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
-  const texts = new Map(Object.entries(indexes).map(([name, index]) => [name, String(partsOfIndex(index).value)]));
+export function indexSourceChecksumsOf({ indexes = {} }: ObjectDefinition, { names }: IndexDeclaration): number[] {
+  const texts = new Map(
+    Object.entries(indexes).map(([name, index]) => [name, String(indexVersionAndFunction(index).value)]),
+  );
   return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
 }
 
@@ -37,20 +39,20 @@ export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Index
  * Index versions are included to support a rolling restart that changes only an index. The replicas with the old code
  * then keep running the commands during the restart, so the shard switches to the new code only once.
  */
-export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
+export function typeAndIndexVersionsOf(definitions: ShardMachine["definitions"]): TypeVersions {
   const versions = new Map<string, number>();
   for (const [type, { version, indexes = {} }] of definitions) {
     versions.set(type, version);
     for (const [name, index] of Object.entries(indexes)) {
-      const own = partsOfIndex(index).version;
+      const own = indexVersionAndFunction(index).version;
       if (own > 0) versions.set(type + SEPARATOR + name, own);
     }
   }
   return versions;
 }
 
-/** Returns only the versions of object types, without the "type/index" entries that `versionsOf` adds. */
-export function versionsOfTypes(versions: Versions): [type: string, version: number][] {
+/** Returns only the versions of object types, without the "type/index" entries that `typeAndIndexVersionsOf` adds. */
+export function versionsOfTypes(versions: TypeVersions): [type: string, version: number][] {
   return [...versions].filter(([name]) => !name.includes(SEPARATOR));
 }
 
@@ -59,7 +61,7 @@ export function versionsOfTypes(versions: Versions): [type: string, version: num
  * replaced.
  */
 export function isIndexInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
-  return [versionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
+  return [typeAndIndexVersionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
     const own = versions.get(type + SEPARATOR + name);
     return isPlain === (own === undefined) && version === (own ?? versions.get(type));
   });

@@ -2,16 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ValueReader } from "../../../shared/objects/value.js";
-import { ONLY_DELETES } from "../../../shared/types/capacity.js";
+import { IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
-import { stageEntry, sweepEntry } from "../state/data-changes.js";
-import { EntryKind, LEVEL_4, readKind } from "../state/entry.js";
+import { stageRowsEntry, sweepRowsEntry } from "../state/data-changes.js";
+import { EntryKind, LEVEL_4, readEntryKind } from "../state/entry.js";
 import { forgetGivenUpEntry } from "../state/given-up.js";
-import { encodeEntry, StateChange } from "../state/outcome.js";
-import { effectsEntry } from "../state/task-changes.js";
+import { encodeOutcomesEntry, StateChange } from "../state/outcome.js";
+import { encodeEffectsEntry } from "../state/task-changes.js";
 
-const addsNothing = (entry: Uint8Array): boolean => new ObjectShards([]).machine(1)[ONLY_DELETES](entry);
+const addsNothing = (entry: Uint8Array): boolean => new ObjectShards([]).machine(1)[IS_DELETE_ONLY_COMMAND](entry);
 
 const DISK_FULL = { code: "DL_ERR_DISK_FULL", outcome: "rejected" };
 
@@ -105,7 +105,7 @@ test("an object that is called after its time expires ahead of other timers", as
   assert.equal(await shards.call("a", "size"), 0);
   // These shards take every entry, while a host refuses those that add something.
   const entries = update.mock.calls.flatMap((call) => call.arguments[0].map(({ cmd }) => cmd));
-  const kindOf = (entry: Uint8Array): number => readKind(new ValueReader(entry));
+  const kindOf = (entry: Uint8Array): number => readEntryKind(new ValueReader(entry));
   assert.ok(entries.map(kindOf).includes(EntryKind.FireNamed));
   assert.deepEqual(entries.filter((entry) => !addsNothing(entry)).map(kindOf), []);
 });
@@ -113,8 +113,8 @@ test("an object that is called after its time expires ahead of other timers", as
 test("attempts are requeued, stalls are reported, and effects that were given up are cleared", () => {
   const batch = { replicaId: 1, claims: [], reports: [] };
   const entries = [
-    effectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
-    effectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
+    encodeEffectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, requeuedBy: 1 }] }),
+    encodeEffectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
     forgetGivenUpEntry([]),
   ];
   assert.deepEqual(entries.map(addsNothing), [true, true, true]);
@@ -133,11 +133,17 @@ test("of the entries of operators and upkeep, those that store data are refused"
     bytes: [],
   };
   const of = (...changes: number[]): Uint8Array =>
-    encodeEntry(
+    encodeOutcomesEntry(
       0,
       changes.map((stateChange) => ({ ...outcome, alarmMs: undefined, stateChange })),
     );
-  const stage = stageEntry({ timeMs: 0, id: "x", part: 0, rows: [] });
-  const entries = [of(), of(StateChange.Removed), sweepEntry([]), of(StateChange.Removed, StateChange.Whole), stage];
+  const stage = stageRowsEntry({ timeMs: 0, id: "x", part: 0, rows: [] });
+  const entries = [
+    of(),
+    of(StateChange.Removed),
+    sweepRowsEntry([]),
+    of(StateChange.Removed, StateChange.Whole),
+    stage,
+  ];
   assert.deepEqual(entries.map(addsNothing), [true, true, true, false, false]);
 });

@@ -1,5 +1,5 @@
 /** Says which commands may be written while a disk or a heap is full: those that only delete. */
-import { EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
 import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
@@ -26,5 +26,5 @@ export function onlyDeletes(result: RunResult, state: StateContainer | undefined
 }
 
 function sizeOf(state: StateContainer): number {
-  return encodeWith(state, "state", EXACT).length;
+  return encodeWith(state, "state", EXACT_ENCODING).length;
 }

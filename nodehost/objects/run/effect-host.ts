@@ -8,7 +8,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { BackgroundJob } from "./background-job.js";
 import type { EffectScopes } from "./effect-scope.js";
-import type { UnsentRequeues } from "./unsent-requeues.js";
+import type { InterruptedAttemptsFile } from "./unsent-requeues.js";
 
 /**
  * One object may use this fraction of the host's limit for each effect (the lower of `eachMax` and `max`), so that the
@@ -22,8 +22,8 @@ const OBJECT_SHARE = 1 / 8;
  */
 const LOGGED = { lines: 20, perMs: 10_000 };
 
-/** The settings of an `EffectHost`. */
-export interface EffectHostOptions {
+/** The settings of an `EffectLimiter`. */
+export interface EffectLimiterOptions {
   /** The limit on all running effects. */
   readonly max?: number | undefined;
   /** The limit on the running effects that have the same object type and name. */
@@ -33,7 +33,7 @@ export interface EffectHostOptions {
    * what tests want.
    */
   readonly scopes?: EffectScopes;
-  readonly unsent?: UnsentRequeues;
+  readonly unsent?: InterruptedAttemptsFile;
   /** The timers for the timeouts of attempts. Default: the replica's timers. */
   readonly timers?: Pick<Timers, "after">;
   /** Replacements for the `run` functions of effects, by object type and effect name. */
@@ -43,8 +43,8 @@ export interface EffectHostOptions {
 type Waiter = Pick<BackgroundJob, "wake">;
 
 /** Limits how many effects run concurrently in all shards of a host, and lets them finish when the host stops. */
-export class EffectHost {
-  readonly options: EffectHostOptions;
+export class EffectLimiter {
+  readonly options: EffectLimiterOptions;
   /** The maximum number of concurrent attempts per object and effect name. */
   readonly objectMax: number;
   readonly lease = new EffectLease();
@@ -69,7 +69,7 @@ export class EffectHost {
   readonly #onIdle: (() => void)[] = [];
   #isFinishing = false;
 
-  constructor(options: EffectHostOptions) {
+  constructor(options: EffectLimiterOptions) {
     this.options = options;
     this.#max = options.max ?? LIMITS.objectRunningEffects;
     this.#eachMax = options.eachMax ?? LIMITS.objectRunningEffectsEach;
@@ -164,15 +164,15 @@ export class EffectHost {
  * How long the host of an effect attempt may be silent before the attempt is given up, unless `EffectLease` extends
  * this time.
  */
-export const LEASE_MS = 3_000;
+export const EFFECT_LEASE_MS = 3_000;
 /**
  * Extra lease time for an effect attempt that began before its shard was split. The replica that runs the attempt can
  * report to the child shard only after the split has retired the parent shard, and the lease must last until then.
  */
-export const INHERITED_EXTRA_MS = 7_000;
+export const SPLIT_LEASE_EXTRA_MS = 7_000;
 /**
- * The lease (`LEASE_MS`) grows by this multiple of the longest stall of the event loop, because the next attempt may
- * block for longer than the previous attempt did.
+ * The lease (`EFFECT_LEASE_MS`) grows by this multiple of the longest stall of the event loop, because the next attempt
+ * may block for longer than the previous attempt did.
  */
 const STALL_FACTOR = 2;
 
@@ -193,7 +193,7 @@ export class EffectLease {
    */
   #stalls: { readonly ms: number; readonly untilMs: number }[] = [];
 
-  /** The time by which the lease is longer than `LEASE_MS`. */
+  /** The time by which the lease is longer than `EFFECT_LEASE_MS`. */
   extraMs(nowMs: number): number {
     let longestMs = 0;
     for (const { ms, untilMs } of this.#stalls) if (untilMs > nowMs) longestMs = Math.max(longestMs, ms);

@@ -10,13 +10,13 @@ import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
 import { LogRateLimiter } from "../../../shared/env/line-budget.js";
 import { inEmptyContext } from "../../../shared/patches/empty-context.js";
 import {
-  checkProcessGuard,
+  checkEffectErrorInterception,
   type EffectContextStorage,
   getEffectContextStorage,
-  guardProcess,
+  interceptUnhandledEffectErrors,
 } from "../../../shared/patches/process-guard.js";
 import type { Effect } from "../state/task.js";
-import { detailsOf } from "./failures.js";
+import { thrownTextAndStack } from "./failures.js";
 import type { Watchdog } from "./watchdog.js";
 
 const STRAY_PERIOD_MS = 10_000;
@@ -59,8 +59,8 @@ export class EffectScopes {
     const isFirst = this.#storage === undefined;
     this.#storage ??= getEffectContextStorage();
     const storage = this.#storage;
-    guardProcess(storage);
-    if (isFirst) checkProcessGuard();
+    interceptUnhandledEffectErrors(storage);
+    if (isFirst) checkEffectErrorInterception();
     this.blame(scope);
     try {
       return inEmptyContext(() => storage.run({ scope, scopes: this }, run));
@@ -114,7 +114,7 @@ export class EffectScopes {
     const hasEnded = state === "ended";
     const attempt = hasEnded ? {} : { type, key, name, id, attempt: number };
     this.#onError?.(error, { kind: "stray", ...attempt, contextOf: what });
-    const details = detailsOf(error);
+    const details = thrownTextAndStack(error);
     // Rate-limit by the error's source location, so that a frequent error does not hide others.
     const leftOut = this.#lines.take(`${what} ${details.stack.split("\n", 1)[0]}`, this.#env.now());
     if (leftOut === undefined) return;

@@ -12,37 +12,49 @@
 
 import { STABLE_ERROR_PHRASES } from "../../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidArgumentWithReason, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkDeadlineNotTooFar } from "../../../shared/objects/deadline.js";
 import type { EffectCallMessage, EffectCallOrigin, Message } from "../../../shared/objects/message.js";
-import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { BatchResultSink, CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
 import { QueueLoadShedder } from "../../../shared/scheduling/queue-wait.js";
 import { ShardQueue } from "../../../shared/scheduling/shard-queue.js";
-import { isSlow, SLOW_RUN_MS } from "../../../shared/scheduling/slow-calls.js";
+import { isSlowCall, SLOW_RUN_MS } from "../../../shared/scheduling/slow-calls.js";
 import type { AcceptedWrites } from "../../../shared/types/capacity.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
-import { SWEEP_MS as ANSWERS_SWEEP_MS, answerBindingOf, checkCallId, storedResult } from "../state/answers.js";
+import {
+  ANSWER_SWEEP_INTERVAL_MS as ANSWERS_SWEEP_MS,
+  answerBindingOf,
+  checkCallId,
+  storedAnswerOrError,
+} from "../state/answers.js";
 import type { ObjectName } from "../state/expiry.js";
-import { type Answer, type AnswerBinding, AnswerKind, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
+import {
+  type Answer,
+  type AnswerBinding,
+  AnswerKind,
+  callResultOfAnswer,
+  encodeOutcomesEntry,
+  type Outcome,
+} from "../state/outcome.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { type Envelope, TaskKind, taskDisplayName } from "../state/task.js";
 import { objectIdOf, type Task, taskSizeBytes } from "../state/task-store.js";
-import { type Application, indexVersionBlockReason } from "./application.js";
-import { type Backpressure, SenderKind } from "./backpressure.js";
-import { CommandBatch, hasFailed, runTask, type TaskRunDeps } from "./command-batch.js";
+import { type Application, indexesTooNewReason } from "./application.js";
+import { type BackpressureCheck, SenderKind } from "./backpressure.js";
+import { CommandBatch, isFailedAnswer, runTask, type TaskRunDeps } from "./command-batch.js";
 import {
+  type ActivityKind,
   activityOfTask,
-  checkStillRuns,
+  checkMayStillRun,
   conditionBlocks,
   expiredWaitMessage,
-  type GatedActivity,
-  objectVersionBlockReason,
+  objectTooNewReason,
 } from "./gate.js";
 import { heapHint } from "./heap-budgets.js";
 import type { Method, MethodTarget } from "./method.js";
@@ -72,8 +84,8 @@ const IDLE_QUEUES = 1024;
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 /**
  * A placeholder answer for an effect that calls its own object after that object was removed. The placeholder becomes
- * `removedError` only after the outcome is committed. Until then, the object may merely appear to be missing because
- * this replica's state is stale.
+ * `objectRemovedError` only after the outcome is committed. Until then, the object may merely appear to be missing
+ * because this replica's state is stale.
  */
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
@@ -88,7 +100,7 @@ export type MethodCall = ObjectCall &
   };
 
 /** The error for an effect that calls its own object after the object was removed. */
-export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {
+export function objectRemovedError({ type, key }: Pick<Message, "type" | "key">): OpError {
   const what = `${type} ${JSON.stringify(key)} was removed or has expired`;
   return new OpError("DL_ERR_REJECTED", `${what}, so the effects that it has started cannot call it`);
 }
@@ -102,7 +114,7 @@ interface Command {
 }
 
 /** The common fields of commands or tasks that have arrived together. */
-export interface Arrival {
+export interface ArrivalContext {
   readonly recipient: BatchResultSink;
   readonly signal: AbortSignal | undefined;
   /** The shard's wall-clock time at the arrival. The other times here come from the monotonic clock. */
@@ -114,7 +126,7 @@ export interface Arrival {
 
 /** What the executor needs to delay commands and tasks of an expired object. tasks/expiry-waits.ts implements it. */
 interface Expiries {
-  blocks(work: GatedActivity, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean;
+  blocks(work: ActivityKind, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean;
   hurry(object: ObjectName, resume: () => void): void;
   onChanged(object: ObjectName): void;
 }
@@ -130,7 +142,7 @@ export interface ExecutorDeps extends TaskRunDeps {
 /** A command or task that waits, or whose outcome is proposed. */
 interface Pending {
   readonly work: Command | Task;
-  readonly arrival: Arrival;
+  readonly arrival: ArrivalContext;
   /** The call's index in its batch, by which the recipient identifies it. */
   readonly position: number;
   /** True until the command or task is settled: answered, failed, canceled or timed out. */
@@ -177,7 +189,7 @@ export class Executor {
    * The tasks of the current `runTasks` call that must wait for capacity, and the tasks queued behind them. A task
    * waits for capacity either to send its messages or to write on this host.
    */
-  #blocked = new Map<Task, Backpressure>();
+  #blocked = new Map<Task, BackpressureCheck>();
   /**
    * The queue of each object, by type and key. Idle queues are kept for a while, because removing each one immediately
    * costs more in memory management than it saves.
@@ -223,8 +235,8 @@ export class Executor {
     this.#wait = new QueueLoadShedder(parts.slices.meter, replica.shardId);
   }
 
-  /** Creates the `Arrival` for a batch of commands, so that the clocks are read once for all of them. */
-  arrival(recipient: BatchResultSink, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): Arrival {
+  /** Creates the `ArrivalContext` for a batch of commands, so that the clocks are read once for all of them. */
+  arrival(recipient: BatchResultSink, { timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions): ArrivalContext {
     const arrivedMs = this.#replica.env.now();
     const timeMs = shardTime(this.#replica);
     return { recipient, signal, timeMs, arrivedMs, timeoutMs, deadlineMs: arrivedMs + timeoutMs };
@@ -234,7 +246,7 @@ export class Executor {
    * Queues a command, or throws an OpError if it is not accepted. Its answer or error later goes to
    * `arrival.recipient`.
    */
-  add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
+  add(call: MethodCall, method: Method, arrival: ArrivalContext, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
       throw invalidArgumentWithReason(
@@ -258,7 +270,7 @@ export class Executor {
    * Throws if the command would wait too long in the queue. Objects are served round-robin. So for a command of an idle
    * object, the estimated wait does not include the whole backlog of another, busy object.
    */
-  #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: Arrival): void {
+  #checkWait({ waiting }: Queue, command: Command, { arrivedMs, timeoutMs }: ArrivalContext): void {
     const ahead = Math.min(this.#openCount, (waiting.length + 1) * (this.#ready.length + this.#proposed.length));
     if (!this.#wait.exceeds(ahead, timeoutMs, arrivedMs) || this.#wasApplied(command)) return;
     throw this.#wait.reject(1, timeoutMs, arrivedMs);
@@ -276,7 +288,7 @@ export class Executor {
    * Runs the tasks. Once all have settled, it resolves to the tasks that must wait for capacity. Rejects if the outcome
    * of any task may not have been applied.
    */
-  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
+  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, BackpressureCheck>> {
     this.#blocked = new Map();
     const errors: unknown[] = [];
     await new Promise<void>((resolve) => {
@@ -325,7 +337,7 @@ export class Executor {
     this.#queuesMax = 2 * this.#queueCount + IDLE_QUEUES;
   }
 
-  #enqueue(queue: Queue, work: Command | Task, arrival: Arrival, position: number): void {
+  #enqueue(queue: Queue, work: Command | Task, arrival: ArrivalContext, position: number): void {
     const pending = {
       work,
       arrival,
@@ -374,7 +386,7 @@ export class Executor {
     this.#isScheduled = false;
     try {
       this.#replica.checkReadable();
-      checkStillRuns("command", this.#replica.machine);
+      checkMayStillRun("command", this.#replica.machine);
       if (!this.#election.check())
         throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun, and this replica must catch up first");
     } catch (error) {
@@ -421,7 +433,7 @@ export class Executor {
       this.#replica.budgets.propose(group.startedBytes);
       bytes += group.bytes;
       capacity.reserveLog(group.bytes);
-      if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
+      if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_PER_ENTRY_MAX) continue;
       this.#propose(groups, now);
       groups = [];
       bytes = 0;
@@ -526,7 +538,7 @@ export class Executor {
 
   #logIfSlow({ work, arrival, waitMs, runMs }: Pending, nowMs: number): void {
     const totalMs = nowMs - arrival.arrivedMs;
-    if (!isSlow(runMs, totalMs)) return;
+    if (!isSlowCall(runMs, totalMs)) return;
     const { type, key, name } = "call" in work ? work.call : work;
     const commitMs = Math.max(0, Math.round(totalMs) - waitMs - runMs);
     const call = { shardId: this.#replica.shardId, type, key, method: taskDisplayName(name), waitMs, runMs, commitMs };
@@ -561,19 +573,19 @@ export class Executor {
    * if the call may run.
    */
   #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
-    const known = storedResult(machine.answers, command, command.method.what, now);
+    const known = storedAnswerOrError(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
     // Use the current definition. The commands of a batch share one state, so they must not run two versions of the
     // code.
     const definition = machine.definitions.get(command.method.type);
     if (definition !== command.method.definition) {
       const method = definition && this.#parts.application.methods(definition).named.get(command.method.name);
-      if (method?.kind !== "command") return invalid(`${command.method.what} is no longer a command`);
+      if (method?.kind !== "command") return invalidArgument(`${command.method.what} is no longer a command`);
       command.method = method;
     }
     const refusal =
-      objectVersionBlockReason("command", stored, command.method.definition) ??
-      indexVersionBlockReason(machine, command.method.definition);
+      objectTooNewReason("command", stored, command.method.definition) ??
+      indexesTooNewReason(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
@@ -581,7 +593,7 @@ export class Executor {
    * Hands the tasks in `rest` back to the scheduler without running them. The first of them cannot run yet, and the
    * later ones must not overtake it.
    */
-  #defer(rest: readonly Pending[], backpressure: Backpressure | undefined): void {
+  #defer(rest: readonly Pending[], backpressure: BackpressureCheck | undefined): void {
     for (const pending of rest) {
       if ("call" in pending.work || !pending.open) continue;
       if (backpressure !== undefined) this.#blocked.set(pending.work, backpressure);
@@ -627,10 +639,10 @@ export class Executor {
   readonly #sendBlockReason = (message: Envelope): string | undefined =>
     this.#courier.blockReason(message, SenderKind.Caller);
 
-  readonly #untilSpace: Backpressure = () =>
+  readonly #untilSpace: BackpressureCheck = () =>
     this.#replica.capacity.accepts() === "all" ? undefined : this.#replica.capacity.refuse().message;
 
-  readonly #untilAccepted: Backpressure = () =>
+  readonly #untilAccepted: BackpressureCheck = () =>
     this.#replica.capacity.accepts() === "nothing" ? this.#replica.capacity.refuse().message : undefined;
 
   /** Runs a task, and returns its answer, or undefined if the task must wait for capacity. */
@@ -665,7 +677,7 @@ export class Executor {
         else this.#runSoon(queue);
       }
     };
-    const entry = encodeEntry(timeMs, outcomes);
+    const entry = encodeOutcomesEntry(timeMs, outcomes);
     const onlyDeletes = this.#accepts === "deletions";
     if (hasBlocked) {
       this.#graceEndMs = nowMs + INTERNAL_REQUEST_OPTIONS.timeoutMs;
@@ -691,16 +703,16 @@ export class Executor {
     const { work, answer } = pending;
     if (answer === undefined) return;
     if (answer === REMOVED && "call" in work) {
-      this.#settle(pending, removedError(work.call));
+      this.#settle(pending, objectRemovedError(work.call));
       return;
     }
-    this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
+    this.#settle(pending, "call" in work ? callResultOfAnswer(answer, index) : DONE);
     if ("call" in work && work.call.origin !== undefined) this.#parts.expiry.onChanged(work.call);
     const tookMs = nowMs - pending.arrival.arrivedMs;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
     // For a task, count wrong arguments as an ordinary failure, because no caller can correct the arguments of a
     // message.
-    else this.#counters.count(work, work.key, hasFailed(answer) ? AnswerKind.Failed : answer.kind, tookMs);
+    else this.#counters.count(work, work.key, isFailedAnswer(answer) ? AnswerKind.Failed : answer.kind, tookMs);
     if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
   }
 
@@ -709,13 +721,13 @@ export class Executor {
     const isRemembered =
       "call" in work
         ? answer.kind === AnswerKind.Failed
-        : hasFailed(answer) && !shardSupports(machine.level, "failureDetails");
+        : isFailedAnswer(answer) && !shardSupports(machine.level, "failureDetails");
     if (isRemembered) {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }
     // If an ask (a message that expects a reply) is refused, the refusal goes to its sender and is not logged here.
-    if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
-    if (hasFailed(answer)) this.#application.failures.trackTask(work, answer);
+    if ("call" in work || (work.kind === TaskKind.Ask && !isFailedAnswer(answer))) return;
+    if (isFailedAnswer(answer)) this.#application.failures.trackTask(work, answer);
     const what =
       answer.kind === AnswerKind.Refused ? "was refused, and is not retried" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: taskDisplayName(work.name), reason: answer.code };

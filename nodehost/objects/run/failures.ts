@@ -11,14 +11,14 @@
  */
 
 import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
-import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
+import { errorDetailOf, errorText, isOpError } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
 import { describeThrown, stackOf, truncateText } from "../../../shared/text/thrown.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { GivenUpEffect } from "../state/given-up.js";
 import type { Answer } from "../state/outcome.js";
-import { ALARM, TaskKind, taskDisplayName } from "../state/task.js";
+import { ALARM_TASK_NAME, TaskKind, taskDisplayName } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
 /**
@@ -46,7 +46,7 @@ export interface FailedRun extends Message {
 }
 
 /** Remembers a host's recent failures of application code for operators, and passes errors to `onError`. */
-export class Failures {
+export class FailureRecorder {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
   /**
@@ -89,7 +89,7 @@ export class Failures {
     // A copy, because the arguments may be a view of a large network buffer.
     const args = run.args.length <= CALL_ARGUMENTS_BYTES ? new Uint8Array(run.args) : undefined;
     const ofTask = "kind" in run && run.kind === TaskKind.Effect ? "effect" : "message";
-    const kind = "dueMs" in run ? (name === ALARM ? "alarm" : ofTask) : "call";
+    const kind = "dueMs" in run ? (name === ALARM_TASK_NAME ? "alarm" : ofTask) : "call";
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
     this.#recent.push({ kind, shardId, type, key, name: taskDisplayName(name), args, caller, error: code, ...details });
     if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();
@@ -149,24 +149,24 @@ function listOf(json: string): readonly unknown[] {
  * That error is also raised for a value that cannot be stored. Such a value is not an argument, so the full message
  * would mislead.
  */
-export function reasonOf(error: unknown): string {
-  return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
+export function ownErrorMessageOf(error: unknown): string {
+  return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && errorDetailOf(error)) || errorText(error);
 }
 
 /** Describes a thrown value, with its codes and causes. Never throws. */
-export function textOf(thrown: unknown): string {
+export function thrownValueText(thrown: unknown): string {
   return describeThrown(thrown, ERROR_CHARS_MAX);
 }
 
 /** Returns the text of an exception and the application's frames of its stack, both truncated. */
-export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
+export function thrownTextAndStack(thrown: unknown): NonNullable<Answer["thrown"]> {
   const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
   // Find the frame from which Drumline has called the application's code. That frame and all later ones are dropped.
   const own = frames.findIndex(
     (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
   );
   return {
-    text: textOf(thrown),
+    text: thrownValueText(thrown),
     stack: truncateText(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX),
   };
 }

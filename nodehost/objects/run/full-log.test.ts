@@ -5,7 +5,7 @@ import { OpError } from "../../../shared/errors.js";
 import { SMALL_WRITE_BYTES, UNLIMITED_CAPACITY } from "../../../shared/types/capacity.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject } from "../../objects.js";
-import { commit, type ReplicaPort } from "./replica-port.js";
+import { commitEntry, type ReplicaPort } from "./replica-port.js";
 
 test("commands are refused before they run, and run again once the log has free space", async () => {
   let runs = 0;
@@ -48,7 +48,7 @@ test("a large entry of another kind is refused while there is no capacity, and a
   const propose: ReplicaPort["propose"] = (_entry, _timeoutMs, settled) =>
     settled({ code: "completed", index: 1, result: { value: 0 } });
   const replica = { capacity: { ...UNLIMITED_CAPACITY, hasRoom: () => false }, propose } as unknown as ReplicaPort;
-  await commit(replica, new Uint8Array(SMALL_WRITE_BYTES));
+  await commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES));
   const busy = { code: "DL_ERR_SYSTEM_BUSY", outcome: "rejected" };
-  await assert.rejects(commit(replica, new Uint8Array(SMALL_WRITE_BYTES + 1)), busy);
+  await assert.rejects(commitEntry(replica, new Uint8Array(SMALL_WRITE_BYTES + 1)), busy);
 });

@@ -14,7 +14,7 @@ import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/wat
 import { SplitShards } from "../../../test/kit/split-shards.js";
 import { messagesEntry } from "../state/entry.js";
 import { plainMessage } from "../state/task.js";
-import { type BlockingCondition, GATE, type GatedActivity, type Verdict } from "./gate.js";
+import { ACTIVITY_VERDICTS, type ActivityKind, type ActivityVerdict, type BlockingCondition } from "./gate.js";
 
 const ITEM = { type: "item", key: "a" };
 const NO_ARGUMENTS = encodeValue([], "arguments");
@@ -87,7 +87,7 @@ interface Probe {
   hasRun?(scene: Scene): boolean;
 }
 
-const PROBES: Partial<Record<GatedActivity, Probe>> = {
+const PROBES: Partial<Record<ActivityKind, Probe>> = {
   command: { call: async ({ shards }) => (await shards.send("a", "mark", ["x"], { shardId: 1 })) !== 1 },
   query: { call: ({ shards }) => shards.send("a", "exists", [], { shardId: 1 }) },
   watch: {
@@ -133,7 +133,7 @@ function delivery(fromShardId: number): Uint8Array {
 }
 
 /** Each puts its obstacle in the way, and resolves to the function that removes it. */
-const OBSTACLES: Record<BlockingCondition, (scene: Scene, work: GatedActivity) => Promise<() => unknown>> = {
+const OBSTACLES: Record<BlockingCondition, (scene: Scene, work: ActivityKind) => Promise<() => unknown>> = {
   async paused({ shards }) {
     // A message of shard 0 writes the row with which a restore pauses a copy.
     shards.machine().update([{ index: shards.machine().index + 1, cmd: delivery(0) }]);
@@ -170,10 +170,10 @@ const REFUSALS: Partial<Record<BlockingCondition, RegExp>> = {
 };
 
 async function observe(
-  work: GatedActivity,
+  work: ActivityKind,
   { stores, call, hasRun }: Probe,
   obstacle: BlockingCondition,
-): Promise<Verdict> {
+): Promise<ActivityVerdict> {
   const scene = new Scene();
   const { shards } = scene;
   await shards.call("a", "create");
@@ -219,12 +219,12 @@ function documentedTable(): Record<string, Record<string, string | undefined>> {
 const EXPECTED = documentedTable();
 
 test("the gate has the documented table", () => {
-  assert.deepEqual(GATE, EXPECTED);
+  assert.deepEqual(ACTIVITY_VERDICTS, EXPECTED);
 });
 
-for (const [work, probe] of Object.entries(PROBES) as [GatedActivity, Probe][]) {
+for (const [work, probe] of Object.entries(PROBES) as [ActivityKind, Probe][]) {
   test(`${work} runs, waits or is refused as the table says`, async () => {
-    const observed: Record<string, Verdict> = {};
+    const observed: Record<string, ActivityVerdict> = {};
     for (const obstacle of Object.keys(OBSTACLES) as BlockingCondition[])
       observed[obstacle] = await observe(work, probe, obstacle).catch((cause: unknown) => {
         throw new Error(`${work} while ${obstacle}`, { cause });

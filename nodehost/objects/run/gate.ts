@@ -16,7 +16,7 @@ import { type ShardState, shardStateOf } from "../state/shard-state.js";
 import type { StoredObject } from "../state/stored-object.js";
 import { isEffect, TaskKind } from "../state/task.js";
 import { awaitsVersion, isMessage, qualifiedMethodName, type Task } from "../state/task-store.js";
-import { frozenError, type ReplicaPort, splitError } from "./replica-port.js";
+import { type ReplicaPort, shardFrozenError, shardWasSplitError } from "./replica-port.js";
 
 /**
  * A condition that can block an activity. Besides the shard's states (state/shard-state.ts), these are:
@@ -31,11 +31,13 @@ export type BlockingCondition = Exclude<ShardState, "open"> | "expired" | "tooNe
  * What happens to an activity. "forwarded": after a split, the activity runs on the child shard that owns the object's
  * key. "skips": the activity runs, but leaves the object out.
  */
-export type Verdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
+export type ActivityVerdict = "runs" | "waits" | "refused" | "forwarded" | "skips";
 
-type Cells = [Verdict, Verdict, Verdict, Verdict, Verdict, Verdict];
+type Cells = [ActivityVerdict, ActivityVerdict, ActivityVerdict, ActivityVerdict, ActivityVerdict, ActivityVerdict];
 
-function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<Record<BlockingCondition, Verdict>> {
+function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
+  Record<BlockingCondition, ActivityVerdict>
+> {
   return { paused, frozen, retired, expired, tooNew, full };
 }
 
@@ -45,7 +47,7 @@ function row([paused, frozen, retired, expired, tooNew, full]: Cells): Readonly<
  * frozen for a split, because a child may have accepted commands already.
  */
 // biome-ignore format: the columns are aligned
-export const GATE = {
+export const ACTIVITY_VERDICTS = {
   //                    paused   frozen     retired      expired  tooNew     full
   command:         row(["runs",  "waits",   "forwarded", "waits", "refused", "refused"]),
   query:           row(["runs",  "waits",   "forwarded", "waits", "refused", "runs"]),
@@ -72,23 +74,23 @@ export const GATE = {
   control:         row(["runs",  "runs",    "runs",      "runs",  "runs",    "runs"]),
 } as const;
 
-/** A kind of request or task, which is a row of `GATE`. */
-export type GatedActivity = keyof typeof GATE;
+/** A kind of request or task, which is a row of `ACTIVITY_VERDICTS`. */
+export type ActivityKind = keyof typeof ACTIVITY_VERDICTS;
 
 type Shard = Pick<ShardMachine, "received" | "split">;
 
 /** Says whether this activity may run, given whether the shard is open, paused, frozen or retired. */
-export function verdictOf(work: GatedActivity, shard: Shard): Verdict {
+export function activityVerdictOf(work: ActivityKind, shard: Shard): ActivityVerdict {
   const state = shardStateOf(shard);
-  return state === "open" ? "runs" : GATE[work][state];
+  return state === "open" ? "runs" : ACTIVITY_VERDICTS[work][state];
 }
 
 /**
  * True if the shard's state lets this activity run now. The shard is open, paused (after a restore), frozen (during a
  * split) or retired (after a split).
  */
-export function mayRun(work: GatedActivity, shard: Shard): boolean {
-  return verdictOf(work, shard) === "runs";
+export function mayRun(work: ActivityKind, shard: Shard): boolean {
+  return activityVerdictOf(work, shard) === "runs";
 }
 
 /**
@@ -96,23 +98,23 @@ export function mayRun(work: GatedActivity, shard: Shard): boolean {
  * the error of a frozen shard is retryable.
  */
 export function splitRefusalError({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): OpError {
-  return shardStateOf(machine) === "retired" ? splitError(shardId) : frozenError();
+  return shardStateOf(machine) === "retired" ? shardWasSplitError(shardId) : shardFrozenError();
 }
 
 /**
  * Checks the gate again after an activity has waited for something else. Throws if a split has frozen the shard since.
  */
-export function checkStillRuns(work: GatedActivity, shard: Shard): void {
-  if (!mayRun(work, shard)) throw frozenError();
+export function checkMayStillRun(work: ActivityKind, shard: Shard): void {
+  if (!mayRun(work, shard)) throw shardFrozenError();
 }
 
 /** True if this condition keeps the activity from running normally. */
-export function conditionBlocks(obstacle: BlockingCondition, work: GatedActivity): boolean {
-  return GATE[work][obstacle] !== "runs";
+export function conditionBlocks(obstacle: BlockingCondition, work: ActivityKind): boolean {
+  return ACTIVITY_VERDICTS[work][obstacle] !== "runs";
 }
 
-/** Returns the row of `GATE` that decides whether this task may run. */
-export function activityOfTask(task: Task): GatedActivity {
+/** Returns the row of `ACTIVITY_VERDICTS` that decides whether this task may run. */
+export function activityOfTask(task: Task): ActivityKind {
   if (isMessage(task)) return "message";
   if (task.kind === TaskKind.Expiry) return "expiry";
   if (task.kind === TaskKind.Result) return "result";
@@ -125,8 +127,8 @@ export function expiredWaitMessage({ type, key }: ObjectName): string {
 }
 
 /** Returns an error message if a newer version of the type has written the object, and that blocks this activity. */
-export function objectVersionBlockReason(
-  work: GatedActivity,
+export function objectTooNewReason(
+  work: ActivityKind,
   stored: StoredObject | undefined,
   { name, version }: ObjectDefinition,
 ): string | undefined {
@@ -141,12 +143,12 @@ export function objectVersionBlockReason(
  * Throws DL_ERR_VERSION for a read of an object that a newer version of the type has written. The client then asks each
  * other replica once, because one of them may have that version.
  */
-export function checkNotTooNew(
-  work: GatedActivity,
+export function checkObjectNotTooNew(
+  work: ActivityKind,
   stored: StoredObject | undefined,
   definition: ObjectDefinition,
 ): void {
-  const refusal = objectVersionBlockReason(work, stored, definition);
+  const refusal = objectTooNewReason(work, stored, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal, { fields: { reason: "tooNew" } });
 }
 
@@ -157,7 +159,7 @@ export function checkNotTooNew(
  * A task that waits is recorded as failed, so that it is listed and no longer counts against the inbox budget. The task
  * is not retried periodically, so messages keep their order. It runs immediately on a host that has the version.
  */
-export function taskVersionBlockReason(
+export function taskTooNewReason(
   { definitions }: Pick<ShardMachine, "definitions">,
   task: Task,
   stored: StoredObject | undefined,
@@ -166,8 +168,7 @@ export function taskVersionBlockReason(
   const work = activityOfTask(task);
   if (definition === undefined || !conditionBlocks("tooNew", work)) return undefined;
   const version = task.provenance?.version ?? 0;
-  if (version <= definition.version)
-    return isEffect(task) ? undefined : objectVersionBlockReason(work, stored, definition);
+  if (version <= definition.version) return isEffect(task) ? undefined : objectTooNewReason(work, stored, definition);
   const what = `version ${version} stored this ${qualifiedMethodName(task)}, and this host has version ${definition.version}`;
   return `${what}: it runs when you deploy version ${version} or later, or use object drop`;
 }
@@ -175,5 +176,5 @@ export function taskVersionBlockReason(
 /** True if the task has been waiting for a newer version of its object type, and this host has that version. */
 export function isAwaitedVersionAvailable(machine: ShardMachine, task: Task): boolean {
   if (!awaitsVersion(task) || !machine.definitions.has(task.type)) return false;
-  return taskVersionBlockReason(machine, task, machine.find(task.type, task.key)) === undefined;
+  return taskTooNewReason(machine, task, machine.find(task.type, task.key)) === undefined;
 }

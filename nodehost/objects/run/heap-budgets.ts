@@ -10,7 +10,7 @@
 
 import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { cacheOf, HEAP_SHARES, type MemoryReportingStateMachine } from "../../../shared/types/heap.js";
+import { HEAP_USE_THRESHOLDS, type MemoryReportingStateMachine, objectCacheOf } from "../../../shared/types/heap.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import type { ShardMachine } from "../state/machine.js";
 
@@ -100,7 +100,7 @@ export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
 }
 
 /** One shard's memory budgets. For each kind of data (`ShardBudget`), a budget limits how much the shard keeps. */
-export interface Budgets {
+export interface ShardMemoryBudgets {
   /** The shard's current budget for this kind, in the shard's counted bytes, which exclude heap overhead. */
   bytesMax(kind: ShardBudget): number;
   /** The fraction of the host's budget for this kind that is in use; 0 if this shard uses none of it. */
@@ -112,7 +112,7 @@ export interface Budgets {
 }
 
 /** Constant budgets, for a host whose heap size is not known, as in a simulation. */
-export const FIXED_BUDGETS: Budgets = {
+export const FIXED_BUDGETS: ShardMemoryBudgets = {
   bytesMax: (kind) => KINDS[kind].bytesMax,
   hostFullness: () => 0,
   proposedBytes: 0,
@@ -120,7 +120,7 @@ export const FIXED_BUDGETS: Budgets = {
 };
 
 /** Returns a hint to append to an overload error if the host's heap has lowered the budget, and otherwise "". */
-export function heapHint(budgets: Budgets, kind: ShardBudget): string {
+export function heapHint(budgets: ShardMemoryBudgets, kind: ShardBudget): string {
   return budgets.bytesMax(kind) < KINDS[kind].bytesMax ? " for the heap of this host (--max-old-space-size)" : "";
 }
 
@@ -145,7 +145,7 @@ export class HeapBudgets {
   constructor(heap: Heap, timers: Pick<Timers, "after">) {
     this.#timers = timers;
     this.#limitBytes = heap.limitBytes();
-    const usable = HEAP_SHARES.full * this.#limitBytes;
+    const usable = HEAP_USE_THRESHOLDS.full * this.#limitBytes;
     this.#availableBytes = byKind(() => usable);
     this.#collections = heap.onCollected((liveBytes) => {
       // Do not count the cache of decoded objects, because it shrinks when the memory is needed.
@@ -158,7 +158,7 @@ export class HeapBudgets {
   }
 
   /** Includes the state machine's memory in the host's total, until `remove` is called. */
-  add(machine: Holder): Budgets {
+  add(machine: Holder): ShardMemoryBudgets {
     this.#machines.add(machine);
     const budgets = {
       bytesMax: (kind: ShardBudget) => this.#bytesMax(kind, KINDS[kind].bytes(machine) + proposed(kind)),
@@ -209,7 +209,7 @@ export class HeapBudgets {
   }
 
   #cacheBytes(): number {
-    const caches = new Set([...this.#machines].map(cacheOf));
+    const caches = new Set([...this.#machines].map(objectCacheOf));
     return [...caches].reduce((sum, cache) => sum + (cache?.bytes ?? 0), 0);
   }
 

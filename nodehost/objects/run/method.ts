@@ -12,7 +12,14 @@ import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
 import type { Provenance } from "../state/provenance.js";
 import type { StoredObject } from "../state/stored-object.js";
-import { ALARM, type Completion, CompletionKind, type Effect, type Envelope, TaskKind } from "../state/task.js";
+import {
+  ALARM_TASK_NAME,
+  type Completion,
+  CompletionKind,
+  type Effect,
+  type Envelope,
+  TaskKind,
+} from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
 import type { RowDraft } from "./row-draft.js";
@@ -93,7 +100,7 @@ export interface RunResult {
 
 /** The methods of one type. */
 export interface Methods {
-  /** Commands and queries by name, and the alarm under `ALARM`. */
+  /** Commands and queries by name, and the alarm under `ALARM_TASK_NAME`. */
   readonly named: ReadonlyMap<string, Method>;
   /**
    * The `done` and `failed` handlers of the type's effects, by task name, such as "charge.done". Calls cannot reach
@@ -117,7 +124,7 @@ export function methodsOf(definition: ObjectDefinition): Methods {
   };
   for (const [name, run] of Object.entries(commands)) add("command", name, run);
   for (const [name, run] of Object.entries(queries)) add("query", name, run);
-  add("alarm", ALARM, alarm);
+  add("alarm", ALARM_TASK_NAME, alarm);
   for (const [name, { done, failed }] of Object.entries(effects)) {
     add("result", `${name}.done`, done);
     add("result", `${name}.failed`, failed);
@@ -126,7 +133,7 @@ export function methodsOf(definition: ObjectDefinition): Methods {
 }
 
 /** The names of the commands and queries that callers may use. */
-export function publicNames({ commands, queries, internal = [] }: ObjectDefinition): string[] {
+export function publicMethodNames({ commands, queries, internal = [] }: ObjectDefinition): string[] {
   return Object.keys({ ...commands, ...queries }).filter((name) => !internal.includes(name));
 }
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type ImportTarget, importRecords } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
 import { defineObject } from "../../../shared/objects/define.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
 const Other = defineObject("till", { initial: () => ({}), commands: { note(_, _what: string) {} } });
@@ -207,7 +207,7 @@ function plans() {
       },
     });
   const shards: ObjectShards = new ObjectShards([versionOf(1)]);
-  shards.level = FEATURE_LEVEL;
+  shards.level = FEATURE_LEVEL_MAX;
   const deploy = async (version: number, forMs = 0): Promise<void> => {
     isUp = forMs > 0;
     shards.definitions = [versionOf(version)];

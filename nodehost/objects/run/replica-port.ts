@@ -5,21 +5,21 @@
 
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
 import type { CallScheduler } from "../../../shared/scheduling/call-slices.js";
-import type { JobLimit } from "../../../shared/scheduling/shard-queue.js";
+import type { JobDeadline } from "../../../shared/scheduling/shard-queue.js";
 import { inFlightLimitError, type ShardCapacity, SMALL_WRITE_BYTES } from "../../../shared/types/capacity.js";
-import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { LEVEL_3, levelEntry } from "../state/entry.js";
+import { featureLevelEntry, LEVEL_3 } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { FROZEN_SHARD_RESULT } from "../state/split.js";
-import type { Budgets } from "./heap-budgets.js";
+import type { ShardMemoryBudgets } from "./heap-budgets.js";
 
 /** Call options for the requests that a replica makes on its own behalf. The replica retries them after a timeout. */
 export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
@@ -28,7 +28,7 @@ export const INTERNAL_REQUEST_OPTIONS: { readonly timeoutMs: number } = { timeou
 export const CALL_TIMEOUT_MS = 10_000;
 
 /** Returns the deadline and the abort signal of a call that arrived at `arrivedMs`. */
-export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobLimit {
+export function jobLimitOf({ timeoutMs = CALL_TIMEOUT_MS, signal }: CallOptions, arrivedMs: number): JobDeadline {
   return { deadlineMs: arrivedMs + timeoutMs, signal };
 }
 
@@ -55,7 +55,7 @@ export interface ReplicaPort {
   readonly shardId: ShardId;
   readonly machine: ShardMachine;
   readonly peers: ObjectPeers;
-  readonly budgets: Budgets;
+  readonly budgets: ShardMemoryBudgets;
   /** Whole milliseconds since 1970. */
   time(): number;
   /** The feature level that all replicas of the shard are known to support. */
@@ -124,7 +124,7 @@ export function shardTime(replica: ReplicaPort): number {
  * The error for a request that was interrupted because the shard froze for a split. The request has had no effect, and
  * its retry waits for the end of the split.
  */
-export function frozenError(): OpError {
+export function shardFrozenError(): OpError {
   return new OpError("DL_ERR_SHARD_NOT_READY", "it is being split");
 }
 
@@ -132,7 +132,7 @@ export function frozenError(): OpError {
  * The error for a request to a shard that was split, if the request is not forwarded to a child shard. No replica of
  * the split shard will ever answer the request.
  */
-export function splitError(shardId: ShardId): OpError {
+export function shardWasSplitError(shardId: ShardId): OpError {
   const what = `shard ${shardId} was split, and other shards have its objects: begin again`;
   return new OpError("DL_ERR_INVALID_OPERATION", what, { fields: { reason: "wasSplit" } });
 }
@@ -142,8 +142,8 @@ export function splitError(shardId: ShardId): OpError {
  * is "unknown", the entry may still have been applied.
  */
 export function appliedResultOrError({ result, error }: RequestResult): Result | OpError {
-  if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
-  if (result?.value === FROZEN_SHARD_RESULT.value) return frozenError();
+  if (result !== undefined && result.value <= OUTCOMES_PER_ENTRY_MAX) return result;
+  if (result?.value === FROZEN_SHARD_RESULT.value) return shardFrozenError();
   return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
@@ -151,7 +151,7 @@ export function appliedResultOrError({ result, error }: RequestResult): Result |
  * Proposes an entry, and resolves when it is applied. Rejects a large entry, such as a page of an import, if it does
  * not fit into the budget of in-flight writes.
  */
-export async function commit(
+export async function commitEntry(
   replica: ReplicaPort,
   entry: Uint8Array,
   timeoutMs = INTERNAL_REQUEST_OPTIONS.timeoutMs,
@@ -163,8 +163,8 @@ export async function commit(
 }
 
 /** The highest feature level to which this host may raise the shard. */
-export function reachableLevel(replica: ReplicaPort): number {
-  return Math.min(replica.level(), FEATURE_LEVEL);
+export function reachableFeatureLevel(replica: ReplicaPort): number {
+  return Math.min(replica.level(), FEATURE_LEVEL_MAX);
 }
 
 /**
@@ -176,10 +176,10 @@ export async function ensureFeatureLevel(
   { timeoutMs }: CallOptions = {},
   level = LEVEL_3,
 ): Promise<void> {
-  if (replica.machine.level >= Math.max(level, reachableLevel(replica))) return;
+  if (replica.machine.level >= Math.max(level, reachableFeatureLevel(replica))) return;
   if (replica.level() < level) {
     const what = `shard ${replica.shardId} is below feature level ${level}`;
     throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);
   }
-  await commit(replica, levelEntry(reachableLevel(replica)), timeoutMs);
+  await commitEntry(replica, featureLevelEntry(reachableFeatureLevel(replica)), timeoutMs);
 }

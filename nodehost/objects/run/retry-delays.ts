@@ -3,10 +3,10 @@
  * retried together. `TestObjects` relies on the pause having no jitter if the random number is 0.
  */
 import { backoffMs } from "../../../shared/backoff.js";
-import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import type { Random } from "../../../shared/env/env.js";
 import type { EffectOptions } from "../../../shared/objects/definition.js";
-import { NEVER_MS } from "../state/task-store.js";
+import { STOPPED_TASK_DUE_MS } from "../state/task-store.js";
 
 type RandomInts = Pick<Random, "int">;
 
@@ -38,7 +38,7 @@ export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
  * Returns the delay before a retry. It doubles with each earlier failure, and never leaves the bounds. Jitter usually
  * lengthens the delay. Once the delay has reached `maxMs`, jitter shortens it instead.
  */
-export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: RandomInts): number {
+export function jitteredRetryDelayMs({ minMs, maxMs }: Backoff, failures: number, random: RandomInts): number {
   const exactMs = backoffMs(minMs, maxMs, failures);
   const longestMs = Math.min(Math.floor(exactMs * SPREAD), maxMs);
   const shortestMs = Math.max(minMs, Math.min(exactMs, Math.ceil(longestMs / SPREAD)));
@@ -50,17 +50,17 @@ export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Ran
  * Returns the delay before a task's retry. All tasks of one object get the same jitter, so that messages that have
  * failed together run again in their order.
  */
-export function taskPauseMs(key: string, failures: number, random: RandomInts): number {
+export function taskRetryDelayMs(key: string, failures: number, random: RandomInts): number {
   const hasJitter = random.int(2 ** 30) > 0;
-  const share = hasJitter ? slotOf(`${failures} ${key}`) / SLOTS : 0;
-  return pauseMs(TASK_BACKOFF, failures, { int: (count) => Math.floor(share * count) });
+  const share = hasJitter ? hashKeyToSlot(`${failures} ${key}`) / KEYSPACE_SLOT_COUNT : 0;
+  return jitteredRetryDelayMs(TASK_BACKOFF, failures, { int: (count) => Math.floor(share * count) });
 }
 
 /**
- * Returns the time at which the next attempt is due after a `RetryAfter`. That time is always before `NEVER_MS`, which
- * marks a stopped task.
+ * Returns the time at which the next attempt is due after a `RetryAfter`. That time is always before
+ * `STOPPED_TASK_DUE_MS`, which marks a stopped task.
  */
 export function retryAfterDueMs(now: number, ms: number, random: RandomInts): number {
   const jitterMs = random.int(Math.floor(Math.min(ms * NAMED_JITTER.share, NAMED_JITTER.maxMs)) + 1);
-  return Math.min(now + Math.ceil(ms) + jitterMs, NEVER_MS - 1);
+  return Math.min(now + Math.ceil(ms) + jitterMs, STOPPED_TASK_DUE_MS - 1);
 }

@@ -4,12 +4,12 @@
  * changes of the last command are tentative until `commit`.
  */
 
-import { advanceAppendCounter, justAfter, type KeyRange } from "../../../shared/objects/order.js";
+import { advanceAppendCounter, type KeyRange, successorKey } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
 import { baseVersionOf, collectionOf, type StoredObject, valueOfRow, versionOfRow } from "../state/stored-object.js";
-import { KeyGaps } from "../table/key-gaps.js";
+import { DeletedKeyRanges } from "../table/key-gaps.js";
 
 /**
  * An upper bound for the overhead of one row in a log entry. The row's value and the characters of its key are counted
@@ -35,7 +35,7 @@ interface Pending {
   /** The keys of `rows` that are not deleted. */
   readonly order: SortedKeys;
   /** The ranges in which the stored rows are deleted. Scans skip these ranges. */
-  readonly gaps: KeyGaps;
+  readonly gaps: DeletedKeyRanges;
   size: number;
   last: number;
 }
@@ -153,7 +153,7 @@ export class RowDraft {
 
   #begin(name: string, { id, size, last }: Pick<Pending, "id" | "size" | "last">): Pending {
     const old = this.#pending.get(name);
-    const pending = { id, size, last, rows: new Map(), order: new SortedKeys(), gaps: new KeyGaps() };
+    const pending = { id, size, last, rows: new Map(), order: new SortedKeys(), gaps: new DeletedKeyRanges() };
     this.#undo.push(() => (old === undefined ? this.#pending.delete(name) : this.#pending.set(name, old)));
     this.#pending.set(name, pending);
     this.#bytes += COLLECTION_BYTES;
@@ -170,7 +170,7 @@ export class RowDraft {
       yield* keys;
       const last = keys[count - 1];
       if (last === undefined) return;
-      rest = range.reverse === true ? { ...range, to: last } : { ...range, from: justAfter(last) };
+      rest = range.reverse === true ? { ...range, to: last } : { ...range, from: successorKey(last) };
     }
   }
 }

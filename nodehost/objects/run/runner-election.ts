@@ -16,13 +16,13 @@
  */
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { levelEntry, type Versions, versionsEntry } from "../state/entry.js";
+import { featureLevelEntry, type TypeVersions, versionsEntry } from "../state/entry.js";
 import { isInheritedReplicaId } from "../state/split.js";
 import { BackgroundJob } from "./background-job.js";
-import { versionsOf } from "./declarations.js";
-import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableLevel } from "./replica-port.js";
+import { typeAndIndexVersionsOf } from "./declarations.js";
+import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, reachableFeatureLevel } from "./replica-port.js";
 
 const ROUND_MS = 1_000;
 /**
@@ -43,7 +43,7 @@ const LINGER_MS = 2_000;
  * The longest time that `RunnerElection.withdraw` takes to withdraw a closing replica's announcement of its type
  * versions, counted from when the host's effects have ended.
  */
-export const WITHDRAW_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
+export const WITHDRAW_VERSIONS_MAX_MS = LINGER_MS + INTERNAL_REQUEST_OPTIONS.timeoutMs;
 
 /** Decides whether this replica is the runner of its shard, and announces the replica's type versions in the log. */
 export class RunnerElection {
@@ -71,8 +71,8 @@ export class RunnerElection {
     this.#job = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
   }
 
-  get #own(): Versions {
-    return versionsOf(this.#replica.machine.definitions);
+  get #own(): TypeVersions {
+    return typeAndIndexVersionsOf(this.#replica.machine.definitions);
   }
 
   /**
@@ -143,13 +143,14 @@ export class RunnerElection {
   async catchUp(options: CallOptions): Promise<void> {
     const term = this.#replica.leader()?.term ?? -1;
     await this.#replica.readPoint(options);
-    if (this.#canRaise()) await commit(this.#replica, levelEntry(reachableLevel(this.#replica)), options.timeoutMs);
+    if (this.#canRaise())
+      await commitEntry(this.#replica, featureLevelEntry(reachableFeatureLevel(this.#replica)), options.timeoutMs);
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
   }
 
   #canRaise(): boolean {
     const { level } = this.#replica.machine;
-    return level < FEATURE_LEVEL && level < this.#replica.level();
+    return level < FEATURE_LEVEL_MAX && level < this.#replica.level();
   }
 
   /**
@@ -178,7 +179,7 @@ export class RunnerElection {
     if (!this.#isLastOld()) return;
     this.#job.stop();
     try {
-      await commit(this.#replica, versionsEntry(machine.replicaId, new Map()));
+      await commitEntry(this.#replica, versionsEntry(machine.replicaId, new Map()));
     } catch (error) {
       // The failure is harmless, because the leader later drops the announcement by itself.
       env.logger.debug({ shardId, error: errorText(error) }, "the versions of objects were not withdrawn");
@@ -206,11 +207,11 @@ export class RunnerElection {
     if (!this.#replica.knowsTime()) return TIME_POLL_MS;
     this.wakeJobs();
     if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
-    return machine.level < FEATURE_LEVEL ? ROUND_MS : undefined;
+    return machine.level < FEATURE_LEVEL_MAX ? ROUND_MS : undefined;
   }
 
   async #announce(): Promise<void> {
-    await commit(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
+    await commitEntry(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
   }
 
   /**
@@ -234,7 +235,7 @@ export class RunnerElection {
       const missed = before.get(index) ?? 0;
       this.#missed.set(index, missed + 1);
       if (missed < MISSED_ROUNDS_MAX && !this.#replica.wasRemoved(replicaId)) continue;
-      await commit(this.#replica, versionsEntry(replicaId, new Map()));
+      await commitEntry(this.#replica, versionsEntry(replicaId, new Map()));
       if (isInheritedReplicaId(replicaId)) continue;
       env.logger.info(
         { shardId, replicaId },
@@ -248,14 +249,14 @@ export class RunnerElection {
  * True if code with versions `a` takes precedence over code with `b` as the runner. That needs two things. First, `a`
  * can read all written states. Second, `b` either cannot read them all, or is newer than `a`.
  */
-function takesPrecedence(a: Versions, b: Versions, written: Versions): boolean {
+function takesPrecedence(a: TypeVersions, b: TypeVersions, written: TypeVersions): boolean {
   return !hasLower(a, written) && (hasLower(b, written) || (hasLower(a, b) && !hasLower(b, a)));
 }
 
-function hasLower(versions: Versions, others: Versions): boolean {
+function hasLower(versions: TypeVersions, others: TypeVersions): boolean {
   return [...versions].some(([type, version]) => version < (others.get(type) ?? 0));
 }
 
-function isEqual(a: Versions, b: Versions): boolean {
+function isEqual(a: TypeVersions, b: TypeVersions): boolean {
   return a.size === b.size && [...a].every(([type, version]) => b.get(type) === version);
 }

@@ -9,7 +9,7 @@
 import { join } from "node:path";
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
-import { type Files, readWhole } from "../../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../../shared/files/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 const FILE = "handed-back.json";
@@ -19,18 +19,24 @@ const FILE_BYTES_MAX = 16 * 1024 * 1024;
  * An effect attempt that a planned stop has interrupted, and that must be requeued in the log. `label` is the effect's
  * id.
  */
-export type Requeue = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
+export type InterruptedAttempt = readonly [
+  shardId: ShardId,
+  replicaId: number,
+  taskId: number,
+  attempt: number,
+  label: string,
+];
 
 /**
  * Keeps in a file the effect attempts that a stopping host could not requeue through the log, so that the next start
  * can report them.
  */
-export class UnsentRequeues {
+export class InterruptedAttemptsFile {
   readonly #files: Files;
   readonly #path: string;
   readonly #logger: Logger;
   readonly #loaded: Promise<void>;
-  #items: readonly Requeue[] = [];
+  #items: readonly InterruptedAttempt[] = [];
 
   constructor(files: Files, directory: string, logger: Logger) {
     this.#files = files;
@@ -39,16 +45,16 @@ export class UnsentRequeues {
     this.#loaded = this.#load().catch(this.#warn);
   }
 
-  async of(shardId: ShardId): Promise<readonly Requeue[]> {
+  async of(shardId: ShardId): Promise<readonly InterruptedAttempt[]> {
     await this.#loaded;
     return this.#items.filter(([id]) => id === shardId);
   }
 
-  add(items: readonly Requeue[]): void {
+  add(items: readonly InterruptedAttempt[]): void {
     this.#items = this.#items.concat(items);
   }
 
-  forget(items: readonly Requeue[]): void {
+  forget(items: readonly InterruptedAttempt[]): void {
     const sent = new Set(items);
     this.#items = this.#items.filter((item) => !sent.has(item));
   }
@@ -71,9 +77,9 @@ export class UnsentRequeues {
 
   async #load(): Promise<void> {
     if (!(await this.#files.exists(this.#path))) return;
-    const bytes = await readWhole(this.#files, this.#path);
+    const bytes = await readWholeFile(this.#files, this.#path);
     await this.#files.remove(this.#path);
-    this.add(readRequeues(bytes));
+    this.add(parseInterruptedAttempts(bytes));
   }
 
   readonly #warn = (error: unknown): void => {
@@ -83,13 +89,13 @@ export class UnsentRequeues {
 }
 
 /** Parses the file of unsent requeues. Throws a SyntaxError if it is invalid. */
-export function readRequeues(bytes: Uint8Array): readonly Requeue[] {
+export function parseInterruptedAttempts(bytes: Uint8Array): readonly InterruptedAttempt[] {
   const items: unknown = bytes.length > FILE_BYTES_MAX ? undefined : JSON.parse(Buffer.from(bytes).toString());
   if (Array.isArray(items) && items.every(isRequeue)) return items;
   throw new SyntaxError("the file is not a list of attempts");
 }
 
-function isRequeue(item: unknown): item is Requeue {
+function isRequeue(item: unknown): item is InterruptedAttempt {
   if (!Array.isArray(item) || item.length !== 5 || typeof item[4] !== "string") return false;
   return item.slice(0, 4).every((number) => Number.isSafeInteger(number) && number > 0);
 }

@@ -7,12 +7,12 @@ import { type Logger, silentLogger } from "../../../shared/env/env.js";
 import { isDefaultLogger } from "../../../shared/env/fallback-logger.js";
 import { appendCallSite, CallWarnings, callSiteOf, emitProcessWarning } from "../../../shared/objects/call-warnings.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
-import type { Plain } from "../../../shared/objects/value.js";
+import type { PlainObject } from "../../../shared/objects/value.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 
 /** Warns the developer about likely mistakes in the methods of objects, once for each method and topic. */
-export class Warnings {
+export class MethodWarnings {
   readonly #logger: Logger;
   readonly #given = new Set<string>();
 
@@ -57,7 +57,7 @@ export class CollectionWarnings {
    * Warns about suspicious options of a `list` call. `conditions` are the validated options, and `keys` the encoded
    * keys that they have selected.
    */
-  list(used: UsedCollection, conditions: Plain, keys: readonly string[], callee: Callee): void {
+  list(used: UsedCollection, conditions: PlainObject, keys: readonly string[], callee: Callee): void {
     const { after, before, prefix, reverse } = conditions;
     const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
     if (prefix === undefined && Object.hasOwn(conditions, "prefix")) {

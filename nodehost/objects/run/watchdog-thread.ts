@@ -5,8 +5,8 @@
 import { writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
 import { blameRunningEffect, exitMainThread } from "../../../shared/patches/interrupt.js";
-import { MarkerState } from "./crash-marker.js";
-import { CHECKS_PER_LIMIT, WATCHDOG_FIELD_COUNT, type WatchdogData, WatchdogField } from "./watchdog.js";
+import { CrashMarkerState } from "./crash-marker.js";
+import { WATCHDOG_CHECKS_PER_TIMEOUT, WATCHDOG_FIELD_COUNT, type WatchdogData, WatchdogField } from "./watchdog.js";
 
 const STDERR = 2;
 /** The code with which a shell reports SIGKILL. */
@@ -17,7 +17,7 @@ function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
   let seen = 0;
   let runs = 0;
   let beats = 0;
-  while (Atomics.wait(fields, WatchdogField.Closed, 0, limitMs / CHECKS_PER_LIMIT) === "timed-out") {
+  while (Atomics.wait(fields, WatchdogField.Closed, 0, limitMs / WATCHDOG_CHECKS_PER_TIMEOUT) === "timed-out") {
     const before = beats;
     beats = Atomics.load(fields, WatchdogField.Beats);
     const isBlocked = beats !== 0 && beats === before;
@@ -26,11 +26,12 @@ function watch({ memory, limitMs, fd, mayInterrupt }: WatchdogData): void {
     const now = Atomics.load(fields, WatchdogField.Runs);
     seen = at !== 0 && now === runs ? seen + 1 : 0;
     runs = now;
-    if (seen !== CHECKS_PER_LIMIT) continue;
+    if (seen !== WATCHDOG_CHECKS_PER_TIMEOUT) continue;
     const names = new Uint8Array(memory);
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
     try {
-      if (Atomics.load(fields, WatchdogField.IsTask) === 1) writeSync(fd, Uint8Array.of(MarkerState.Hung), 0, 1, 0);
+      if (Atomics.load(fields, WatchdogField.IsTask) === 1)
+        writeSync(fd, Uint8Array.of(CrashMarkerState.Hung), 0, 1, 0);
       const what = `${name} has not returned for ${limitMs} ms`;
       const text = `drumline: ${what}. This process ends; other hosts take over, if there are any.\n`;
       writeSync(STDERR, text);

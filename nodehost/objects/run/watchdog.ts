@@ -10,7 +10,7 @@
  * name the effect.
  */
 import { Worker } from "node:worker_threads";
-import { checkInterrupts } from "../../../shared/patches/interrupt.js";
+import { checkWatchdogCanInterrupt } from "../../../shared/patches/interrupt.js";
 
 /**
  * The indexes of the int32 fields in the shared memory. `NamesAt` is not an index, but the byte offset at which the
@@ -23,7 +23,7 @@ export const WATCHDOG_FIELD_COUNT = WatchdogField.NamesAt / 4;
  * How often the watchdog thread checks the running code within one time limit. Code counts as hung after this many
  * checks in a row without progress. Counting checks instead of time keeps a suspended process from looking hung.
  */
-export const CHECKS_PER_LIMIT = 10;
+export const WATCHDOG_CHECKS_PER_TIMEOUT = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
@@ -86,7 +86,7 @@ export class Watchdog {
 
   /** Interval at which `beat` must be called while effects run. */
   get beatMs(): number {
-    return Math.ceil(this.#limitMs / CHECKS_PER_LIMIT / 2);
+    return Math.ceil(this.#limitMs / WATCHDOG_CHECKS_PER_TIMEOUT / 2);
   }
 
   /** Signals that the event loop is running. If `expectsMore` is false, no further beats are expected. */
@@ -104,7 +104,7 @@ export class Watchdog {
   }
 
   #add(what: string): number {
-    this.#worker ??= this.#start(checkInterrupts());
+    this.#worker ??= this.#start(checkWatchdogCanInterrupt());
     const bytes = Buffer.from(what).subarray(0, NAME_BYTES_MAX);
     const at = this.#end;
     // The shared memory is full, which takes thousands of names. Report further commands under the last name.

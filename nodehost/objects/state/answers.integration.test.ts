@@ -7,7 +7,7 @@ import { defineObject } from "../../../shared/objects/define.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
-import { fingerprintOf } from "./answers.js";
+import { callFingerprintOf } from "./answers.js";
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0 }),
@@ -112,7 +112,7 @@ test("the fingerprint of a call is the checksum that stored answers have, for an
   const text = fc.oneof(fc.string(), fc.string({ unit: "binary" }));
   const calls = fc.record({ type: text, name: text, key: text, args: fc.uint8Array({ maxLength: 200, size: "max" }) });
   const property = fc.property(calls, (call) => {
-    assert.equal(fingerprintOf(call), crc32(call.args, crc32(`${call.type} ${call.name} ${call.key}`)) % 2 ** 30);
+    assert.equal(callFingerprintOf(call), crc32(call.args, crc32(`${call.type} ${call.name} ${call.key}`)) % 2 ** 30);
   });
   fc.assert(property, { seed: 1, numRuns: 500 });
 });

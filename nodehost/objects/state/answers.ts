@@ -8,19 +8,19 @@
  */
 
 import { crc32 as zlibCrc32 } from "node:zlib";
-import { crc32, crc32OfWords, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
+import { crc32, crc32OfJoinedAscii, TABLE_CRC_BYTES_MAX } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { deadlinePassedError } from "../../../shared/objects/deadline.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import type { AnsweredCall } from "./outcome.js";
-import { type AnswerBinding, answerOfCall, resultOf } from "./outcome.js";
+import { type AnswerBinding, answerOfCall, callResultOfAnswer } from "./outcome.js";
 
 /** The interval at which expired answers are removed, measured on the shard's replicated clock. */
-export const SWEEP_MS = 10_000;
+export const ANSWER_SWEEP_INTERVAL_MS = 10_000;
 /** The memory that a stored answer uses in addition to its value. */
 const ANSWER_BYTES = 200;
 /**
@@ -90,7 +90,7 @@ class Account {
 }
 
 /** A copy of one client's stored answers, for a snapshot. */
-export interface ClientView extends Omit<Client, "answers" | "bytes"> {
+export interface ClientAnswersView extends Omit<Client, "answers" | "bytes"> {
   readonly name: string;
   /**
    * The caller to which the answers belong. Undefined for answers that were stored at feature level 2: those are not
@@ -101,7 +101,7 @@ export interface ClientView extends Omit<Client, "answers" | "bytes"> {
 }
 
 /** A shard's stored answers, by caller and client, with the memory that they use. */
-export class Answers {
+export class StoredAnswers {
   /** The accounts by caller. The key `undefined` has the answers that are not bound to a caller. */
   readonly #accounts = new Map<string | undefined, Account>();
   #timeMs = 0;
@@ -164,7 +164,7 @@ export class Answers {
 
   advance(timeMs: number): void {
     if (timeMs <= this.#timeMs) return;
-    const due = Math.floor(timeMs / SWEEP_MS) > Math.floor(this.#timeMs / SWEEP_MS);
+    const due = Math.floor(timeMs / ANSWER_SWEEP_INTERVAL_MS) > Math.floor(this.#timeMs / ANSWER_SWEEP_INTERVAL_MS);
     this.#timeMs = timeMs;
     if (due) this.#sweep();
   }
@@ -234,7 +234,7 @@ export class Answers {
     this.#timeMs = timeMs;
   }
 
-  view(): readonly ClientView[] {
+  view(): readonly ClientAnswersView[] {
     return [...this.#accounts].flatMap(([caller, { clients }]) =>
       [...clients].map(([name, { confirmed, latestMs, answers, object }]) => {
         return { name, caller, object, confirmed, latestMs, answers: [...answers] };
@@ -267,18 +267,23 @@ export class Answers {
  */
 export function answerBindingOf(call: ObjectCall, id: CallId, nowMs: number): AnswerBinding {
   const isKeyed = id.number === 1 && id.latestMs - nowMs > KEYED_MS;
-  return { caller: call.caller ?? "", fingerprint: fingerprintOf(call), isKeyed };
+  return { caller: call.caller ?? "", fingerprint: callFingerprintOf(call), isKeyed };
 }
 
 /**
  * Returns a checksum of a call's target and arguments, to detect different calls that share an id by mistake. It need
  * not resist deliberate collisions, because a caller that forges one could only mislead itself.
  */
-export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
+export function callFingerprintOf({
+  type,
+  key,
+  name,
+  args,
+}: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
   // Short inputs are checksummed in JavaScript, because joining the strings and calling zlib would cost more than the
   // checksum itself. zlib gives the same result, and handles long arguments and names that are not ASCII.
-  const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
-  return (args.length <= SHORT_CRC_BYTES ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
+  const ofNames = crc32OfJoinedAscii([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
+  return (args.length <= TABLE_CRC_BYTES_MAX ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }
 
 function sizeOf({ value }: AnsweredCall): number {
@@ -304,7 +309,7 @@ function placeOf(number: number, answers: readonly AnsweredCall[]): number {
  * confirmed, varint latest time and the varint count of answers. Each answer has varint number, varint latest time,
  * varint fingerprint (only if bound), varint log index, and the answer itself (outcome.ts).
  */
-export function writeClient(w: ValueWriter, client: ClientView, version: number): void {
+export function writeClientAnswers(w: ValueWriter, client: ClientAnswersView, version: number): void {
   const { name, caller, object, confirmed, latestMs, answers } = client;
   w.text(name);
   if (caller !== undefined) w.u8(1).text(caller).text(object);
@@ -319,7 +324,7 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
 
 /**
  * If a client is known to have called only one object, returns that object's key. Otherwise returns undefined. Reads
- * the start of the client's record, in the format that `writeClient` uses from snapshot version 2 on.
+ * the start of the client's record, in the format that `writeClientAnswers` uses from snapshot version 2 on.
  *
  * A client's record names an object only if the call had an idempotency key, which is recognized by its distant
  * deadline. But the first call of an ordinary client whose clock is ahead looks the same, and its later calls go to any
@@ -339,8 +344,8 @@ const CLIENT_CHARS_MAX = 64;
  * Returns the stored answer of a call, or the error that says why the call must not run. Returns undefined if the call
  * has not run yet and may still run.
  */
-export function storedResult(
-  answers: Pick<Answers, "find">,
+export function storedAnswerOrError(
+  answers: Pick<StoredAnswers, "find">,
   { id, binding }: { readonly id: CallId; readonly binding: AnswerBinding },
   what: string,
   now: number,
@@ -350,7 +355,7 @@ export function storedResult(
     (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
   if (known !== undefined && known !== "late") {
     const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
-    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
+    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : callResultOfAnswer(answerOfCall(known), known.index);
   }
   if (id.latestMs < now) return deadlinePassedError(what, id, now);
   return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
@@ -361,5 +366,5 @@ export function checkCallId({ client, number, latestMs, confirmed }: CallId): vo
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
   if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
   const expected = `a client of 1 to ${CLIENT_CHARS_MAX} characters, a number from 1, and integers from 0 for the rest`;
-  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })} must have ${expected}`);
+  throw invalidArgument(`call id ${JSON.stringify({ client, number, latestMs, confirmed })} must have ${expected}`);
 }

@@ -11,10 +11,10 @@
  * once.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { RecordResult } from "../../../shared/objects/imports.js";
+import { ImportRecordResult } from "../../../shared/objects/imports.js";
 import { encodeValue, ValueReader } from "../../../shared/objects/value.js";
 import type { TaskApplyContext } from "./apply-tasks.js";
-import { beginEntry, EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
+import { beginEntry, EntryKind, OUTCOME_KINDS, readEntryKind } from "./entry.js";
 import type { ObjectName } from "./expiry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
 import { type AppliedOutcome, type OutcomeApplier, StateChange } from "./outcome.js";
@@ -65,20 +65,20 @@ export function importEntry(failure: FinalFailure, rules: readonly ImportRule[],
 }
 
 /** Builds the log entry that lets the suspended timers of these imported objects run. */
-export function releaseEntry(objects: readonly ObjectName[]): Uint8Array {
+export function releaseTimersEntry(objects: readonly ObjectName[]): Uint8Array {
   const w = beginEntry(EntryKind.Release).varint(objects.length);
   for (const { type, key } of objects) w.text(type).text(key);
   return w.finish();
 }
 
 /** Builds the log entry that records how far an import has come. */
-export function progressEntry(id: string, progress: string): Uint8Array {
+export function importProgressEntry(id: string, progress: string): Uint8Array {
   return beginEntry(EntryKind.ImportProgress).text(id).text(progress).finish();
 }
 
 /**
- * Applies an import entry, and returns a `RecordResult` for each imported object. `perform` applies one outcome, and
- * `applyAll` iterates over all outcomes of the entry.
+ * Applies an import entry, and returns a `ImportRecordResult` for each imported object. `perform` applies one outcome,
+ * and `applyAll` iterates over all outcomes of the entry.
  */
 export function applyImport(
   state: () => TaskApplyContext,
@@ -87,7 +87,7 @@ export function applyImport(
   applyAll: (outcomes: ValueReader, kind: number, apply: OutcomeApplier) => unknown,
 ): Uint8Array {
   const [failure, rules, outcomes] = [readFinalFailure(r), r.items(readRule), new ValueReader(r.blob())];
-  const kind = readKind(outcomes);
+  const kind = readEntryKind(outcomes);
   if (!OUTCOME_KINDS.includes(kind)) throw new MalformedError(`an import holds an entry of kind ${kind}`);
   const results: number[] = [];
   applyAll(outcomes, kind, (outcome, reader, end) => {
@@ -120,20 +120,21 @@ function importOne(
   const { data, tasks, givenUp } = state;
   const held = data.imports.held(outcome);
   if (outcome.stateChange === StateChange.None) {
-    if (held === undefined || held.missingPages - 1 !== missingPages || !write(outcome)) return RecordResult.Skipped;
+    if (held === undefined || held.missingPages - 1 !== missingPages || !write(outcome))
+      return ImportRecordResult.Skipped;
     hold(state, outcome, held.alarmId, missingPages);
-    return RecordResult.Written;
+    return ImportRecordResult.Written;
   }
-  if (timerCount !== undefined && timerCount !== countTimers(state, outcome)) return RecordResult.Skipped;
+  if (timerCount !== undefined && timerCount !== countTimers(state, outcome)) return ImportRecordResult.Skipped;
   const effects = keepsWork ? [] : tasks.ownedBy(incarnationOf(state, outcome)).filter(isEffectOrResult);
   const dropsWork = effects.length > 0 || (!keepsWork && countAwaitedReplies(state, outcome) > 0);
-  if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return RecordResult.Skipped;
+  if (!(keepsWork ? update(state, outcome, write) : write(outcome))) return ImportRecordResult.Skipped;
   for (const effect of effects.sort((a, b) => a.id - b.id)) givenUp.add(effect, failure);
   // If an earlier import has suspended the object's timers, they stay suspended when this import corrects the object.
   if (missingPages !== undefined || held !== undefined) {
     hold(state, outcome, tasks.alarmOf(outcome.type, outcome.key)?.id ?? 0, missingPages ?? 0);
   }
-  return dropsWork ? RecordResult.DroppedWork : RecordResult.Written;
+  return dropsWork ? ImportRecordResult.DroppedWork : ImportRecordResult.Written;
 }
 
 /**
@@ -187,7 +188,7 @@ function hold(state: TaskApplyContext, outcome: AppliedOutcome, alarmId: number,
  * objects of the entry. Normally all tasks of an object are released in one step, so that they run in time order. Only
  * an object with very many timers needs several entries, which release the earliest timers first.
  */
-export function applyRelease(state: TaskApplyContext, r: ValueReader): void {
+export function applyReleaseTimers(state: TaskApplyContext, r: ValueReader): void {
   const { data, tasks, listener } = state;
   let total = 0;
   for (const object of r.items(() => ({ type: r.text(), key: r.text() }))) {

@@ -16,17 +16,17 @@ import { readSnapshotInventory, readStoredObjects } from "../admin/backup.js";
 import { objectApp } from "../app.js";
 import { RowTable } from "../table/row-table.js";
 import { DiskMirror } from "./disk-mirror.js";
-import { EntryKind, levelEntry, messagesEntry, repairEntry } from "./entry.js";
+import { EntryKind, featureLevelEntry, messagesEntry, taskRepairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";
-import { encodeEntry, StateChange } from "./outcome.js";
+import { encodeOutcomesEntry, StateChange } from "./outcome.js";
 import { ROW_CODEC } from "./stored-object.js";
 import { CompletionKind, TaskKind } from "./task.js";
-import { type AttemptBatch, effectsEntry, fireEntry } from "./task-changes.js";
+import { type AttemptBatch, encodeEffectsEntry, encodeFireTimersEntry } from "./task-changes.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };
 const ASK = { ...OBJECT, name: "c", args, kind: TaskKind.Ask, incarnation: 1, label: "r", asker: OBJECT };
-const STARTED = encodeEntry(5, [
+const STARTED = encodeOutcomesEntry(5, [
   {
     ...{ ...OBJECT, revision: 0, version: 1, calls: [], tasks: [], alarmMs: undefined, sent: [ASK] },
     ...{ stateChange: StateChange.Whole, size: 2, bytes: [args] },
@@ -38,9 +38,9 @@ const STARTED = encodeEntry(5, [
   },
 ]);
 const claim = (replicaId: number, attempt: number) =>
-  effectsEntry({ replicaId, claims: [{ id: 1, attempt }], reports: [] });
+  encodeEffectsEntry({ replicaId, claims: [{ id: 1, attempt }], reports: [] });
 const report = (attempt: number, more: Partial<AttemptBatch["reports"][number]>) =>
-  effectsEntry({ replicaId: 1, claims: [], reports: [{ id: 1, attempt, ...more }] });
+  encodeEffectsEntry({ replicaId: 1, claims: [], reports: [{ id: 1, attempt, ...more }] });
 const retry = { retry: { dueMs: 7, error: "e" } };
 const completion = (kind: number) => ({ completion: { kind, code: "c", value: args } });
 
@@ -53,7 +53,7 @@ function tasksAfter(...commands: Uint8Array[]): string[] {
 }
 
 test("one replica gets an attempt, repeats change nothing, and only the success of an earlier attempt counts", () => {
-  const begun = [levelEntry(3), STARTED, claim(1, 1)];
+  const begun = [featureLevelEntry(3), STARTED, claim(1, 1)];
   assert.deepEqual(tasksAfter(STARTED, claim(1, 1)), []);
   assert.deepEqual(tasksAfter(...begun, claim(2, 1), claim(2, 2), claim(1, 1)), ["e.run 0 1 1"]);
   const second = [...begun, report(1, retry), report(1, retry), claim(1, 1), claim(2, 2)];
@@ -72,7 +72,13 @@ test("the copy on disk follows an effect that changes under its id", async () =>
   const options = {};
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
   const copy = new DiskMirror(new RowTable(ROW_CODEC));
-  for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {
+  for (const [at, cmd] of [
+    featureLevelEntry(3),
+    STARTED,
+    encodeFireTimersEntry(10),
+    claim(1, 1),
+    report(1, retry),
+  ].entries()) {
     machine.update([{ index: at + 1, cmd }]);
     copy.update(machine.prepareSnapshot());
   }
@@ -86,14 +92,14 @@ test("damaged entries of timers, effects and replies never stop a replica, and l
     { ...ASK, number: 1 },
     { ...reply, number: 2 },
   ]);
-  const drop = repairEntry([{ id: 2, retryMs: 0, error: "" }], []);
+  const drop = taskRepairEntry([{ id: 2, retryMs: 0, error: "" }], []);
   const good = [
-    levelEntry(3),
+    featureLevelEntry(3),
     STARTED,
     envelopes,
     claim(1, 1),
     report(1, retry),
-    fireEntry(10),
+    encodeFireTimersEntry(10),
     drop,
     report(1, completion(0)),
   ];

@@ -12,35 +12,39 @@
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import type { ChangeLog } from "./change-log.js";
-import type { Versions } from "./entry.js";
+import type { TypeVersions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import { legacyTimerSeed, type Provenance } from "./provenance.js";
 import type { ShardData } from "./shard-data.js";
 import { baseVersionOf, type StoredObject } from "./stored-object.js";
 import {
-  ALARM,
-  CANCELED,
+  ALARM_TASK_NAME,
+  CANCELED_ERROR_CODE,
   type Completion,
   CompletionKind,
-  DROPPED,
+  createEffectResultTask,
+  createReplyTask,
+  DROPPED_ERROR_CODE,
   type Envelope,
   EXPIRY_LABEL,
   type NewTask,
-  replyTo,
-  resultOfEffect,
   TaskKind,
-  unknownOutcome,
+  unknownCompletion,
 } from "./task.js";
-import type { AttemptBatch, Claim, Report, Stall, TaskChange } from "./task-changes.js";
+import type { AttemptBatch, AttemptClaim, AttemptReport, EventLoopStall, TaskChange } from "./task-changes.js";
 import { type TaskResult, type TaskStore, taskSizeBytes } from "./task-store.js";
 
 /** Limits the timers that one entry fires. All replicas must apply an entry alike, so these must never change. */
 export const FIRE_ENTRY_LIMITS = { timers: 512, bytes: 1024 * 1024 };
 
-const DROPPED_ASK: Completion = { kind: CompletionKind.Refused, code: DROPPED, value: encodeValue({}, "data") };
-const DROPPED_EFFECT = unknownOutcome(DROPPED, "an operator has dropped the effect");
-const CANCELED_EFFECT = unknownOutcome(CANCELED, "a command has canceled the effect");
+const DROPPED_ASK: Completion = {
+  kind: CompletionKind.Refused,
+  code: DROPPED_ERROR_CODE,
+  value: encodeValue({}, "data"),
+};
+const DROPPED_EFFECT = unknownCompletion(DROPPED_ERROR_CODE, "an operator has dropped the effect");
+const CANCELED_EFFECT = unknownCompletion(CANCELED_ERROR_CODE, "a command has canceled the effect");
 
 type Named = Pick<Message, "type" | "key">;
 
@@ -59,7 +63,7 @@ export interface TaskApplyContext {
   /** The committed time of the shard. */
   readonly timeMs: number;
   readonly listener:
-    | { onSent(message: SentMessage): void; onTimer(dueMs: number): void; onStall(stall: Stall): void }
+    | { onSent(message: SentMessage): void; onTimer(dueMs: number): void; onStall(stall: EventLoopStall): void }
     | undefined;
 }
 
@@ -76,11 +80,11 @@ export function deriveLegacyProvenance(
   task: NewTask,
   dueMs: number,
   stored: StoredObject | undefined,
-  written: Versions,
+  written: TypeVersions,
 ): Provenance {
   const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
   if (task.kind === TaskKind.Timer) return { version, seed: legacyTimerSeed(task.label, dueMs) };
-  return { version, seed: task.kind === TaskKind.Alarm ? legacyTimerSeed(ALARM, dueMs) : "" };
+  return { version, seed: task.kind === TaskKind.Alarm ? legacyTimerSeed(ALARM_TASK_NAME, dueMs) : "" };
 }
 
 /**
@@ -120,7 +124,7 @@ function cancelEffects({ tasks, timeMs }: TaskApplyContext, incarnation: number,
   for (const task of tasks.ownedBy(incarnation).sort((a, b) => a.id - b.id)) {
     if (task.kind !== TaskKind.Effect || task.name !== name) continue;
     tasks.remove(task.id);
-    tasks.add(resultOfEffect(task, CANCELED_EFFECT), timeMs);
+    tasks.add(createEffectResultTask(task, CANCELED_EFFECT), timeMs);
   }
 }
 
@@ -128,7 +132,7 @@ function cancelEffects({ tasks, timeMs }: TaskApplyContext, incarnation: number,
  * Puts a message into the outbox. An ask, which expects a reply, also records the current incarnation id of the sending
  * object (stored-object.ts). The reply is addressed to that incarnation.
  */
-export function send(parts: TaskApplyContext, envelope: Envelope): void {
+export function addToOutbox(parts: TaskApplyContext, envelope: Envelope): void {
   const withProvenance =
     envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
   if (parts.countsAsks && withProvenance.kind === TaskKind.Ask && withProvenance.incarnation !== 0) {
@@ -139,7 +143,7 @@ export function send(parts: TaskApplyContext, envelope: Envelope): void {
 }
 
 /** Turns an incoming message into a task, unless it is a reply to an object that was removed. */
-export function receive(parts: TaskApplyContext, envelope: Envelope): void {
+export function receiveMessageAsTask(parts: TaskApplyContext, envelope: Envelope): void {
   if (envelope.kind === TaskKind.Reply) {
     const { incarnation } = envelope;
     if (incarnation === 0 || incarnationOf(parts, envelope) !== incarnation) return;
@@ -168,7 +172,7 @@ export function fireDueTimers(parts: TaskApplyContext, timeMs: number): void {
  * a failure if it waits for a dropped effect, or for the reply to a dropped message (an ask). Returns the number of
  * tasks that were not found.
  */
-export function applyRepair(
+export function applyTaskRepair(
   parts: TaskApplyContext,
   changed: readonly TaskResult[],
   removed: readonly Named[],
@@ -182,8 +186,8 @@ export function applyRepair(
     if (retryMs > 0) {
       const unclaimed = task.kind === TaskKind.Effect ? { ...task, runner: 0 } : task;
       tasks.add(unclaimed, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
-    } else if (task.kind === TaskKind.Effect) tasks.add(resultOfEffect(task, DROPPED_EFFECT), parts.timeMs);
-    else if (task.kind === TaskKind.Ask) send(parts, replyTo(task, DROPPED_ASK));
+    } else if (task.kind === TaskKind.Effect) tasks.add(createEffectResultTask(task, DROPPED_EFFECT), parts.timeMs);
+    else if (task.kind === TaskKind.Ask) addToOutbox(parts, createReplyTask(task, DROPPED_ASK));
   }
   for (const { type, key } of removed) {
     const stored = data.tables.objects.get(type, key);
@@ -205,7 +209,7 @@ export function applyAttemptBatch(parts: TaskApplyContext, { replicaId, claims, 
   for (const claim of claims) applyClaim(parts, claim, replicaId);
 }
 
-function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Claim, runner: number): void {
+function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: AttemptClaim, runner: number): void {
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
@@ -216,7 +220,7 @@ function applyClaim({ tasks, timeMs }: TaskApplyContext, { id, attempt }: Claim,
   }
 }
 
-function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: Report): void {
+function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: AttemptReport): void {
   const { id, attempt, completion, retry, requeuedBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
@@ -227,7 +231,7 @@ function applyReport({ tasks, givenUp, timeMs }: TaskApplyContext, report: Repor
     if (task.runner === requeuedBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });
   } else if (retry === undefined) {
     tasks.remove(id);
-    if (completion !== undefined) tasks.add(resultOfEffect(task, completion), timeMs);
+    if (completion !== undefined) tasks.add(createEffectResultTask(task, completion), timeMs);
     else if (report.givenUp !== undefined) givenUp.add(task, report.givenUp);
   } else if (task.runner !== 0 || retry.dueMs !== task.dueMs) {
     tasks.replace(task, { ...retry, runner: 0, failures: task.failures + 1 });

@@ -4,7 +4,7 @@ import { ValueWriter } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { Shelf } from "../../../test/kit/shelves.js";
 import { RowTable } from "../table/row-table.js";
-import { CHANGES, ChangeLog, changeLogEntry, writeChangeLogHead } from "./change-log.js";
+import { CHANGE_LOG_PREFIX, ChangeLog, changeLogSizeEntry, writeChangeLogHead } from "./change-log.js";
 import { ROW_CODEC, StoredObject } from "./stored-object.js";
 
 const hexOf = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
@@ -16,14 +16,14 @@ test("below its feature level the log is refused, and its entry changes nothing"
   assert.equal(await shards.operate(1, "changeLog", 0), 0);
   await shards.call("a", "step", [0]);
   const machine = shards.machine();
-  machine.update([{ index: machine.index + 1, cmd: changeLogEntry(1024, 0, "") }]);
+  machine.update([{ index: machine.index + 1, cmd: changeLogSizeEntry(1024, 0, "") }]);
   assert.equal(machine.changeLog, undefined);
 });
 
 test("a snapshot holds the log, and a full disk lets it be turned off, which frees its segments", async () => {
   const shards = new ObjectShards([Shelf]);
   shards.level = 7;
-  const segments = () => shards.machine().data.tables.rows.counts().get(CHANGES) ?? 0;
+  const segments = () => shards.machine().data.tables.rows.counts().get(CHANGE_LOG_PREFIX) ?? 0;
   const items = ({ changeLog: log } = shards.machine()) => [...(log?.itemsFrom(log.start) ?? [])];
   await shards.operate(1, "changeLog", 1024);
   for (let key = 0; key < 101; key++) await shards.call(`key ${key}`, "step", [0]);
@@ -37,7 +37,7 @@ test("a snapshot holds the log, and a full disk lets it be turned off, which fre
 });
 
 test("the entry, the head and the items have these bytes", () => {
-  assert.equal(hexOf(changeLogEntry(1024, 5, "n")), "011f800805016e");
+  assert.equal(hexOf(changeLogSizeEntry(1024, 5, "n")), "011f800805016e");
   const head = { id: 1, bornIndex: 2, bytesMax: 1024, start: 3, sinceMs: 4, tailStart: 5, checksum: 0 };
   const log = new ChangeLog({ ...head, tail: new Uint8Array(0) }, new RowTable(ROW_CODEC), () => 0);
   const refs = {

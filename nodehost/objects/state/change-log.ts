@@ -23,7 +23,12 @@
 import { crc32 } from "node:zlib";
 import { defined } from "../../../shared/assert.js";
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
-import { decodeNumber, encodeNumber, NUMBER_CHARS, prefixRange } from "../../../shared/objects/order.js";
+import {
+  decodeSortableNumber,
+  encodeSortableNumber,
+  prependPrefixToRange,
+  SORTABLE_NUMBER_CHARS,
+} from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { readStringList, writeStringList } from "./data-changes.js";
@@ -34,14 +39,14 @@ import { TaskKind } from "./task.js";
 import type { Task } from "./task-store.js";
 
 /** The prefix in the table of rows under which the segments of the change log are stored. */
-export const CHANGES = "changes";
+export const CHANGE_LOG_PREFIX = "changes";
 
 /** Segment size and trimming limits. All replicas must apply an entry alike, so these must never change. */
 const SEGMENT = { bytesMax: 4096, shareOfBound: 1 / 16, trimmedPerStep: 2048 };
 const ITEM_KEYS_MAX = 64;
 
 /** The kinds of items in the change log. These numbers are stored, so they must not change. */
-export const ItemKind = {
+export const ChangeItemKind = {
   Checksum: 0,
   /** The object was written or removed. */
   State: 1,
@@ -62,7 +67,7 @@ export const ItemKind = {
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
 
-/** One decoded item of the change log. `kind` is an `ItemKind`. */
+/** One decoded item of the change log. `kind` is an `ChangeItemKind`. */
 export interface ChangeItem extends ObjectName {
   readonly kind: number;
   readonly name: string;
@@ -110,7 +115,7 @@ export class ChangeLog {
   /** `time` is the committed time of the shard. */
   constructor(head: ChangeLogHead, rows: Table<string>, time: () => number) {
     this.id = head.id;
-    this.keyStart = `c${encodeNumber(head.bornIndex)}`;
+    this.keyStart = `c${encodeSortableNumber(head.bornIndex)}`;
     this.bytesMax = head.bytesMax;
     this.start = head.start;
     this.sinceMs = head.sinceMs;
@@ -142,27 +147,27 @@ export class ChangeLog {
     if (stateChange !== StateChange.None) {
       const collections = data?.collections ?? EMPTY_LIST;
       if (data?.isReset === true) this.addRemoval(before);
-      if (collections.length === 0) this.#add(ItemKind.State, outcome);
+      if (collections.length === 0) this.#add(ChangeItemKind.State, outcome);
       for (const { name, isCleared, staged, rows } of collections) {
-        if (staged !== undefined) this.#add(ItemKind.Staged, outcome, name);
-        else if (isCleared) this.#add(ItemKind.Cleared, outcome, name);
+        if (staged !== undefined) this.#add(ChangeItemKind.Staged, outcome, name);
+        else if (isCleared) this.#add(ChangeItemKind.Cleared, outcome, name);
         const keys = rows.map(([key]) => key);
-        this.#addKeys(ItemKind.Rows, outcome, name, keys);
+        this.#addKeys(ChangeItemKind.Rows, outcome, name, keys);
       }
     }
     const labels = taskChanges?.flatMap(({ kind, label }) => (kind === TaskKind.Effect ? [] : label)) ?? EMPTY_LIST;
-    if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ItemKind.Timers, outcome, "", labels);
+    if (labels.length > 0 || alarmMs !== undefined) this.#addKeys(ChangeItemKind.Timers, outcome, "", labels);
   }
 
   addRemoval(stored: StoredObject | undefined): void {
     const names = stored?.refs?.collections.map(({ name }) => name);
-    if (stored !== undefined) this.#add(ItemKind.Reset, stored, "", names);
+    if (stored !== undefined) this.#add(ChangeItemKind.Reset, stored, "", names);
   }
 
   /** Records a task that has ended or was rescheduled. Messages and effects are not logged. */
   addTask(task: Task | undefined): void {
-    if (task?.kind === TaskKind.Timer) this.#add(ItemKind.Timers, task, "", [task.label]);
-    else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ItemKind.Timers, task);
+    if (task?.kind === TaskKind.Timer) this.#add(ChangeItemKind.Timers, task, "", [task.label]);
+    else if (task?.kind === TaskKind.Alarm || task?.kind === TaskKind.Expiry) this.#add(ChangeItemKind.Timers, task);
   }
 
   /** Must be called after each applied Raft entry. If the entry has logged a change, adds the entry to the checksum. */
@@ -186,7 +191,7 @@ export class ChangeLog {
     // A reader's offset may come from another history of the log, for example from before a restore. It may then point
     // into the middle of an item, so walk from the start of the segment.
     while (start + r.offset < offset) readItem(r, start);
-    return start + r.offset === offset && r.u8() === ItemKind.Checksum ? readChecksum(r) : undefined;
+    return start + r.offset === offset && r.u8() === ChangeItemKind.Checksum ? readChecksum(r) : undefined;
   }
 
   /**
@@ -206,10 +211,14 @@ export class ChangeLog {
 
   #segmentAt(offset: number): { readonly r: ValueReader; readonly start: number } {
     if (offset >= this.#tailStart) return { r: new ValueReader(this.#tail.since(0)), start: this.#tailStart };
-    const [found] = this.#rows.keys(CHANGES, prefixRange(this.keyStart, { from: encodeNumber(offset + 1) }), 1);
+    const [found] = this.#rows.keys(
+      CHANGE_LOG_PREFIX,
+      prependPrefixToRange(this.keyStart, { from: encodeSortableNumber(offset + 1) }),
+      1,
+    );
     const key = defined(found, "the key of a segment of the change log");
-    const bytes = bytesOfRow(defined(this.#rows.get(CHANGES, key), "a segment of the change log"));
-    return { r: new ValueReader(bytes), start: decodeNumber(key, this.keyStart.length) - bytes.length };
+    const bytes = bytesOfRow(defined(this.#rows.get(CHANGE_LOG_PREFIX, key), "a segment of the change log"));
+    return { r: new ValueReader(bytes), start: decodeSortableNumber(key, this.keyStart.length) - bytes.length };
   }
 
   /** Adds as many items as the keys need, and one item even if there are no keys. */
@@ -222,14 +231,14 @@ export class ChangeLog {
 
   #add(kind: number, { type, key }: ObjectName, name = "", keys: readonly string[] = EMPTY_LIST): void {
     const tail = this.#tail;
-    if (!this.#isInEntry) writeChecksum(tail.u8(ItemKind.Checksum), this.checksum);
+    if (!this.#isInEntry) writeChecksum(tail.u8(ChangeItemKind.Checksum), this.checksum);
     this.#isInEntry = true;
     tail.u8(kind).text(type).text(key);
-    if (kind !== ItemKind.State) writeStringList(tail.text(name), keys);
+    if (kind !== ChangeItemKind.State) writeStringList(tail.text(name), keys);
     if (tail.length < Math.min(SEGMENT.bytesMax, SEGMENT.shareOfBound * this.bytesMax)) return;
     this.#rows.set(
-      CHANGES,
-      this.keyStart + encodeNumber(this.end) + encodeNumber(this.#time()),
+      CHANGE_LOG_PREFIX,
+      this.keyStart + encodeSortableNumber(this.end) + encodeSortableNumber(this.#time()),
       latin1Of(tail.since(0)),
     );
     this.#tailStart = this.end;
@@ -245,11 +254,14 @@ export class ChangeLog {
   #trim(): void {
     const keptFrom = this.end - this.bytesMax;
     if (keptFrom <= this.start) return;
-    const range = prefixRange(this.keyStart, { from: encodeNumber(this.start + 1), to: encodeNumber(keptFrom) });
-    for (const key of this.#rows.keys(CHANGES, range, SEGMENT.trimmedPerStep)) {
-      this.#rows.delete(CHANGES, key);
-      this.start = decodeNumber(key, this.keyStart.length);
-      this.sinceMs = Math.max(this.sinceMs, decodeNumber(key, this.keyStart.length + NUMBER_CHARS));
+    const range = prependPrefixToRange(this.keyStart, {
+      from: encodeSortableNumber(this.start + 1),
+      to: encodeSortableNumber(keptFrom),
+    });
+    for (const key of this.#rows.keys(CHANGE_LOG_PREFIX, range, SEGMENT.trimmedPerStep)) {
+      this.#rows.delete(CHANGE_LOG_PREFIX, key);
+      this.start = decodeSortableNumber(key, this.keyStart.length);
+      this.sinceMs = Math.max(this.sinceMs, decodeSortableNumber(key, this.keyStart.length + SORTABLE_NUMBER_CHARS));
     }
   }
 }
@@ -269,21 +281,21 @@ function readChecksum(r: ValueReader): number {
 /** Reads one item, or skips a checksum and returns undefined. `start` is the log offset at which `r`'s input begins. */
 function readItem(r: ValueReader, start: number): ChangeItem | undefined {
   const kind = r.u8();
-  if (kind === ItemKind.Checksum) return void readChecksum(r);
+  if (kind === ChangeItemKind.Checksum) return void readChecksum(r);
   const [type, key] = [r.text(), r.text()];
-  const name = kind === ItemKind.State ? "" : r.text();
+  const name = kind === ChangeItemKind.State ? "" : r.text();
   return {
     kind,
     type,
     key,
     name,
-    keys: kind === ItemKind.State ? EMPTY_LIST : readStringList(r),
+    keys: kind === ChangeItemKind.State ? EMPTY_LIST : readStringList(r),
     end: start + r.offset,
   };
 }
 
 /** Builds the log entry that turns the change log on, or sets its size limit. A `bytesMax` of 0 turns it off. */
-export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
+export function changeLogSizeEntry(bytesMax: number, timeMs: number, nonce: string): Uint8Array {
   return beginEntry(EntryKind.ChangeLog).varint(bytesMax).varint(timeMs).text(nonce).finish();
 }
 
@@ -291,7 +303,7 @@ export function changeLogEntry(bytesMax: number, timeMs: number, nonce: string):
  * Decodes an entry that turns the change log on or off, or resizes it. Returns the head of the new, empty log that the
  * entry would create in a shard that has no change log.
  */
-export function readChangeLogEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
+export function readChangeLogSizeEntry(r: ValueReader, bornIndex: number): ChangeLogHead {
   const [bytesMax, sinceMs, nonce] = [r.varint(), r.varint(), r.text()];
   r.end();
   const id = crc32(`${bornIndex} ${nonce}`);

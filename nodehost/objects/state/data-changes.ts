@@ -136,7 +136,7 @@ const Flag = { Reset: 1, Versions: 2 } as const;
 const NO_DATA: DataChanges = { isReset: false, collections: [], indexed: undefined };
 
 /** Encodes an outcome's changes to collections and index values. */
-export function writeData(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
+export function writeDataChanges(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
   const { version = 0, names = [], values = [], versions } = indexed ?? {};
   w.u8((isReset ? Flag.Reset : 0) | (versions === undefined ? 0 : Flag.Versions)).varint(collections.length);
   for (const { name, isCleared, last, staged, rows } of collections) {
@@ -149,7 +149,7 @@ export function writeData(w: ValueWriter, { isReset, collections, indexed }: Dat
 }
 
 /** Decodes an outcome's changes to collections and index values. */
-export function readData(r: ValueReader): DataChanges {
+export function readDataChanges(r: ValueReader): DataChanges {
   const flags = r.u8();
   const collections = r.items(readCollection);
   const version = r.varint();
@@ -218,7 +218,7 @@ export function readLegacyIndexBuildPage(r: ValueReader): LegacyIndexBuildPage {
 }
 
 /** Builds the log entry that declares the indexes of a type. */
-export function declareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
+export function indexDeclareEntry({ type, version, names, versions, checksums }: IndexDeclareEntry): Uint8Array {
   const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
   for (const [at, name] of names.entries())
     w.text(name)
@@ -227,7 +227,7 @@ export function declareEntry({ type, version, names, versions, checksums }: Inde
   return w.finish();
 }
 
-export function readDeclareEntry(r: ValueReader): IndexDeclareEntry {
+export function readIndexDeclareEntry(r: ValueReader): IndexDeclareEntry {
   const [type, version] = [r.text(), r.varint()];
   const indexes = r.items(() => ({ name: r.text(), own: r.varint(), checksum: r.varint() }));
   const [names, versions] = [indexes.map(({ name }) => name), indexes.map(({ own }) => own)];
@@ -255,12 +255,12 @@ export function readIndexPage(r: ValueReader): IndexPage {
 }
 
 /** Builds the entry that counts the next page of a type's objects by version (version-counts.ts). */
-export function recountEntry(type: string): Uint8Array {
+export function recountVersionsEntry(type: string): Uint8Array {
   return beginEntry(EntryKind.Recount).text(type).finish();
 }
 
 /** Builds the log entry that uploads one part of an imported object's rows, before the object itself is written. */
-export function stageEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
+export function stageRowsEntry({ timeMs, id, part, rows }: StagedRowsPart): Uint8Array {
   return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
 }
 
@@ -272,6 +272,6 @@ export function readStagedRowsPart(r: ValueReader): StagedRowsPart {
  * Builds the entry that discards the staged rows with these ids. Staged rows are rows that an import has uploaded
  * before their object. The entry also removes some of the rows that nothing refers to anymore.
  */
-export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
+export function sweepRowsEntry(stagedIds: readonly string[]): Uint8Array {
   return writeStringList(beginEntry(EntryKind.Sweep), stagedIds).finish();
 }

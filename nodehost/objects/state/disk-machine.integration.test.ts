@@ -7,7 +7,7 @@ import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
 import { silentLogger } from "../../../shared/env/env.js";
 import { UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
-import { CHECK_DATA } from "../../../shared/types/storage.js";
+import { VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import { ObjectHosts } from "../../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -15,8 +15,8 @@ import { eventually } from "../../../test/kit/wait.js";
 import { lmdbOptions, verifyLmdbInChildProcess } from "../../lmdb/index.js";
 import { collection, defineObject } from "../../objects.js";
 import { DiskStore } from "../table/disk-store.js";
-import { NameReader, Records } from "../table/records.js";
-import { SlotCache } from "../table/slot-cache.js";
+import { LmdbRecordStore, RecordNameReader } from "../table/records.js";
+import { TableCache } from "../table/slot-cache.js";
 import { DiskObjectMachine } from "./disk-machine.js";
 import { ObjectMachine, type ShardMachine } from "./machine.js";
 
@@ -48,7 +48,7 @@ const Note = defineObject("note", {
 });
 
 async function opened(t: TestContext, directory: string): Promise<DiskObjectMachine> {
-  const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new SlotCache(20_000) });
+  const machine = new DiskObjectMachine(1, new Map(), { directory, cache: new TableCache(20_000) });
   t.after(() => machine.close());
   await machine.open(NEVER);
   return machine;
@@ -152,7 +152,10 @@ test("a record that is missing after a crash is found at the start, and a clean 
   for (const key of [...db.getKeys({ start: Buffer.of(1), limit: 1 })]) await db.remove(key);
   await db.close();
   const clean = await opened(t, directory);
-  await assert.rejects(clean[CHECK_DATA](NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
+  await assert.rejects(clean[VERIFY_CHECKSUMS](NEVER), {
+    code: "DL_ERR_LOGDB_CORRUPT",
+    message: /records are missing/,
+  });
   await assert.rejects(contentOf(clean), { code: "DL_ERR_LOGDB_CORRUPT" }, "no snapshot spreads the loss");
   await clean.close();
   const mark = join(directory, "in-use");
@@ -237,7 +240,7 @@ test("a read that hits damage fails alone, and a change that hits it is never wr
   for (const key of ["a", "b"]) await shards.call(key, "write", [`the text of ${key}`, 0]);
   await first.update(entries());
   await first.sync();
-  await first[CHECK_DATA](NEVER);
+  await first[VERIFY_CHECKSUMS](NEVER);
   const copy = await tempDir();
   const file = join(copy, "data.mdb");
   writeFileSync(
@@ -246,7 +249,7 @@ test("a read that hits damage fails alone, and a change that hits it is never wr
     "latin1",
   );
   const machine = await opened(t, copy);
-  await assert.rejects(machine[CHECK_DATA](NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /checksum/ });
+  await assert.rejects(machine[VERIFY_CHECKSUMS](NEVER), { code: "DL_ERR_LOGDB_CORRUPT", message: /checksum/ });
   const find = (key: string) => () => machine.lookup(() => machine.find("note", key)?.key);
   assert.throws(find("a"), { code: "DL_ERR_LOGDB_CORRUPT" });
   assert.equal(find("b")(), "b");
@@ -270,13 +273,16 @@ test("an entry reads no object, row or index entry that its prefetch has left ou
   await first.update(await entriesOf("short"));
   await first.close();
   const [disk, entries] = [await opened(t, directory), await entriesOf("a longer text")];
-  t.mock.getter(Records.prototype, "isCold", () => true);
-  const [fetched, read] = [t.mock.method(Records.prototype, "prefetch"), t.mock.method(Records.prototype, "get")];
+  t.mock.getter(LmdbRecordStore.prototype, "isCold", () => true);
+  const [fetched, read] = [
+    t.mock.method(LmdbRecordStore.prototype, "prefetch"),
+    t.mock.method(LmdbRecordStore.prototype, "get"),
+  ];
   const hash = await disk.getHash();
   await disk.prefetchEntries([{ index: 0, cmd: new Uint8Array(0) }, ...entries]);
   assert.equal(await disk.getHash(), hash);
   await disk.update(entries);
-  const names = new NameReader();
+  const names = new RecordNameReader();
   const [a, b] = [fetched, read].map(({ mock }) =>
     mock.calls.map((call) => `${names.read(call.arguments[0])} ${names.prefix}`).sort(),
   );
@@ -287,7 +293,7 @@ test("an entry reads no object, row or index entry that its prefetch has left ou
 test("among many shards, a replay is committed in small transactions", async (t) => {
   const [log, changes, memory] = [await logOf(t, 60), new UncommittedChangeBudget(), new ObjectMachine(1, new Map())];
   for (let others = 0; others < 100; others++) changes.open();
-  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new TableCache(20_000) });
   t.after(() => disk.close());
   disk.useHostEnv({ logger: silentLogger, now: () => 0, changes });
   await disk.open(NEVER);
@@ -302,7 +308,7 @@ test("among many shards, a replay is committed in small transactions", async (t)
 test("without time left, a replay applies one entry per call, in memory and on disk", async (t) => {
   const [log, whole] = [await logOf(t, 10), new ObjectMachine(1, new Map())];
   const expected = whole.update(log);
-  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new TableCache(20_000) });
   t.after(() => disk.close());
   await disk.open(NEVER);
   for (const machine of [disk, new ObjectMachine(1, new Map())]) {
@@ -316,7 +322,7 @@ test("without time left, a replay applies one entry per call, in memory and on d
 test("update applies its whole batch, even beyond the shard's share of memory", async (t) => {
   const [log, changes] = [await logOf(t, 60), new UncommittedChangeBudget()];
   for (let others = 0; others < 100; others++) changes.open();
-  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new SlotCache(20_000) });
+  const disk = new DiskObjectMachine(1, new Map(), { directory: await tempDir(), cache: new TableCache(20_000) });
   t.after(() => disk.close());
   disk.useHostEnv({ logger: silentLogger, now: () => 0, changes });
   await disk.open(NEVER);

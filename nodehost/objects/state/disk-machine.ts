@@ -13,11 +13,11 @@ import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { HAS_FREE_PAGES } from "../../../shared/types/capacity.js";
 import { TRANSACTION_BYTES_MAX, UncommittedChangeBudget } from "../../../shared/types/change-budget.js";
 import { DISK_CACHE } from "../../../shared/types/heap.js";
-import { CHECK_DATA, ESTIMATE_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, VERIFY_CHECKSUMS } from "../../../shared/types/storage.js";
 import type {
-  DiskHostEnv,
   OnDiskStateMachine,
-  PartialUpdate,
+  OnDiskStateMachineEnv,
+  PartialBatchUpdater,
   Result,
   SmEntry,
   SnapshotSink,
@@ -26,12 +26,12 @@ import type {
 import {
   DiskStore,
   type LmdbOpenFunction,
-  type LmdbRewrite,
+  type LmdbRewriteResult,
   lmdbOpener,
   type RewriteQueue,
 } from "../table/disk-store.js";
 import type { DiskTable } from "../table/disk-table.js";
-import type { SlotCache } from "../table/slot-cache.js";
+import type { TableCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { prefetchEntries } from "./entry-prefetch.js";
 import { ShardMachine } from "./machine.js";
@@ -59,9 +59,9 @@ const FULLNESS = { writes: 1, waits: 2 };
 const WORK_SHARE = 1 / 2;
 
 /** The options of an object state machine that keeps its tables on disk. */
-export interface DiskOptions extends MachineOptions {
+export interface DiskMachineOptions extends MachineOptions {
   readonly directory: string;
-  readonly cache: SlotCache;
+  readonly cache: TableCache;
   readonly inTurn?: RewriteQueue;
   /** Replaces the function that opens LMDB, so that a simulation can supply its own disk. */
   readonly openLmdb?: LmdbOpenFunction;
@@ -75,12 +75,12 @@ interface Opened {
 
 /** The state machine of an object shard that keeps its objects and rows on disk, in LMDB. */
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
-  readonly partialUpdate: PartialUpdate = {
+  readonly partialUpdate: PartialBatchUpdater = {
     replaces: this.update,
     apply: (entries, isOverBudget) => this.#apply(entries, () => isOverBudget?.() === true || this.#isDueToWrite()),
   };
-  readonly #options: DiskOptions;
-  #env: DiskHostEnv | undefined;
+  readonly #options: DiskMachineOptions;
+  #env: OnDiskStateMachineEnv | undefined;
   #account = new UncommittedChangeBudget().open();
   #disk: DiskStore | undefined;
   /**
@@ -108,7 +108,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   /** The corruption error that interrupted a change. Once it is set, the state is unusable. */
   #broken: OpError | undefined;
 
-  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
+  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskMachineOptions) {
     super(replicaId, definitions, options);
     this.#options = options;
   }
@@ -117,7 +117,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
    * The result of rewriting the LMDB file at startup. The file is rewritten to shrink it, if it consists mostly of free
    * pages.
    */
-  get rewrite(): LmdbRewrite | undefined {
+  get rewrite(): LmdbRewriteResult | undefined {
     return this.#disk?.rewrite;
   }
 
@@ -129,11 +129,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return this.#mirror === undefined ? 0 : (this.#disk?.usedBytes ?? 0);
   }
 
-  async [CHECK_DATA](signal: AbortSignal): Promise<void> {
+  async [VERIFY_CHECKSUMS](signal: AbortSignal): Promise<void> {
     await this.#disk?.checkRecords(signal);
   }
 
-  get [DISK_CACHE](): SlotCache {
+  get [DISK_CACHE](): TableCache {
     return this.#options.cache;
   }
 
@@ -149,7 +149,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     return prefetchEntries(this.data, entries);
   }
 
-  useHostEnv(env: DiskHostEnv): void {
+  useHostEnv(env: OnDiskStateMachineEnv): void {
     this.#env = env;
   }
 

@@ -2,13 +2,13 @@
  * Mirrors the in-memory parts of a state machine to a table on disk: the snapshot header, stored answers, tasks and
  * sent messages. Each item is stored as its snapshot frame (snapshot.ts), and only items that have changed are written.
  */
-import { encodeNumber } from "../../../shared/objects/order.js";
+import { encodeSortableNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
-import { type ClientView, writeClient } from "./answers.js";
-import { writeGivenUp } from "./given-up.js";
-import { writeSent } from "./outbox.js";
-import { type InMemoryState, versionOf, writeHead } from "./snapshot.js";
+import { type ClientAnswersView, writeClientAnswers } from "./answers.js";
+import { writeGivenUpEffect } from "./given-up.js";
+import { writeSentMessage } from "./outbox.js";
+import { type InMemoryState, snapshotFormatVersionOf, writeSnapshotHead } from "./snapshot.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
@@ -32,7 +32,8 @@ export class DiskMirror {
    * empty, the snapshot header is made from `initial`.
    */
   async *snapshot(initial: InMemoryState): AsyncGenerator<Uint8Array> {
-    if (this.#table.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
+    if (this.#table.get("head", "") === undefined)
+      yield bytesOfRow(this.#frame(writeSnapshotHead, { ...initial, ...NONE }));
     for (const prefix of PREFIXES) {
       for (const key of this.#table.keys(prefix, {}, Number.POSITIVE_INFINITY)) {
         yield bytesOfRow(this.#table.get(prefix, key) ?? "");
@@ -47,16 +48,16 @@ export class DiskMirror {
 
   update(parts: InMemoryState): void {
     const { tasks = [], sent = [], givenUp = [] } = this.#copied ?? {};
-    this.#table.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
+    this.#table.set("head", "", this.#frame(writeSnapshotHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
     this.#updateList("tasks", [tasks, parts.tasks], ({ id }) => id, writeTask);
-    this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSent);
-    this.#updateList("givenUp", [givenUp, parts.givenUp], ({ number }) => number, writeGivenUp);
+    this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSentMessage);
+    this.#updateList("givenUp", [givenUp, parts.givenUp], ({ number }) => number, writeGivenUpEffect);
     this.#copied = parts;
   }
 
   #updateClients(parts: InMemoryState): void {
-    const version = versionOf({ ...parts, ...NONE });
+    const version = snapshotFormatVersionOf({ ...parts, ...NONE });
     const hasSameForm = this.#copied?.level === parts.level;
     const gone = new Map(this.#copied?.answers.map((client) => [keyOf(client), client]));
     for (const client of parts.answers) {
@@ -67,7 +68,7 @@ export class DiskMirror {
       this.#table.set(
         "clients",
         key,
-        this.#frame((w) => writeClient(w, client, version), client),
+        this.#frame((w) => writeClientAnswers(w, client, version), client),
       );
     }
     for (const key of gone.keys()) this.#table.delete("clients", key);
@@ -89,14 +90,14 @@ export class DiskMirror {
       const now = after[kept];
       if (now === item) kept += 1;
       else if (now === undefined || numberOf(now) !== numberOf(item))
-        this.#table.delete(prefix, encodeNumber(numberOf(item)));
+        this.#table.delete(prefix, encodeSortableNumber(numberOf(item)));
       else {
-        this.#table.set(prefix, encodeNumber(numberOf(now)), this.#frame(write, now));
+        this.#table.set(prefix, encodeSortableNumber(numberOf(now)), this.#frame(write, now));
         kept += 1;
       }
     }
     for (const item of after.slice(kept))
-      this.#table.set(prefix, encodeNumber(numberOf(item)), this.#frame(write, item));
+      this.#table.set(prefix, encodeSortableNumber(numberOf(item)), this.#frame(write, item));
   }
 
   #frame<Item>(write: (w: ValueWriter, item: Item) => unknown, item: Item): string {
@@ -108,11 +109,11 @@ export class DiskMirror {
   }
 }
 
-function keyOf({ caller, name }: ClientView): string {
+function keyOf({ caller, name }: ClientAnswersView): string {
   return `${caller?.length ?? "-"} ${caller ?? ""}${name}`;
 }
 
-function isSame(a: ClientView, b: ClientView): boolean {
+function isSame(a: ClientAnswersView, b: ClientAnswersView): boolean {
   const hasSameAnswers = a.answers.length === b.answers.length && a.answers.every((one, at) => one === b.answers[at]);
   return hasSameAnswers && a.confirmed === b.confirmed && a.latestMs === b.latestMs && a.object === b.object;
 }

@@ -7,9 +7,9 @@ import { inspect } from "node:util";
 import { LIMITS } from "../../../shared/limits.js";
 import {
   formatPropertyPath,
+  hasNullPrototype,
   isArrayIndexKey,
-  isDictionary,
-  type Plain,
+  type PlainObject,
   type StateContainer,
 } from "../../../shared/objects/value-kinds.js";
 
@@ -55,8 +55,8 @@ const PRINTED = {
 const OBJECT_TARGET: StateContainer = Object.defineProperties({}, PRINTED);
 const ARRAY_TARGET: StateContainer = Object.defineProperties([], PRINTED);
 
-export function shallowCopy(object: Plain): Plain {
-  return isDictionary(object) ? Object.assign(Object.create(null), object) : { ...object };
+export function shallowCopy(object: PlainObject): PlainObject {
+  return hasNullPrototype(object) ? Object.assign(Object.create(null), object) : { ...object };
 }
 
 /**
@@ -164,7 +164,7 @@ export class DraftNode implements ProxyHandler<StateContainer> {
       }
     }
     this.#owner.put(value);
-    (copy as Plain)[key] = value;
+    (copy as PlainObject)[key] = value;
     return true;
   }
 

@@ -26,11 +26,11 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { EMPTY_LIST } from "../../../shared/lazy-list.js";
 import {
   decodeValue,
-  EXACT,
+  EXACT_ENCODING,
   encodeWith,
   isPlain,
   mayHoldDate,
-  type Plain,
+  type PlainObject,
   type StateContainer,
   supportsExactValues,
   ValueReader,
@@ -38,7 +38,7 @@ import {
 } from "../../../shared/objects/value.js";
 import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js";
 import { DraftNode, type DraftNodeOwner, Mistake, shallowCopy } from "./draft-part.js";
-import { FIRST_LEVEL } from "./entry.js";
+import { INITIAL_FEATURE_LEVEL } from "./entry.js";
 
 /** The operation codes in the encoded changes of a state. The top of this file describes them. */
 export const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
@@ -109,7 +109,7 @@ export class Draft implements DraftNodeOwner {
    * Encodes the changes so far, or returns undefined if there are none. `what` names the state in error messages, and
    * `level` is the shard's feature level.
    */
-  changes(writer: ValueWriter, what = "state", level = FIRST_LEVEL): Uint8Array | undefined {
+  changes(writer: ValueWriter, what = "state", level = INITIAL_FEATURE_LEVEL): Uint8Array | undefined {
     writer.begin(what, { exact: supportsExactValues(level), strict: true, draft: this }, level);
     return this.#write(writer, this.#root) ? writer.take() : undefined;
   }
@@ -149,7 +149,7 @@ export class Draft implements DraftNodeOwner {
     this.#copies ??= new Map();
     let copy = this.#copies.get(value);
     if (copy === undefined) {
-      const before = encodeWith(value, "state", EXACT);
+      const before = encodeWith(value, "state", EXACT_ENCODING);
       copy = { value: decodeValue(before) as object, before };
       this.#copies.set(value, copy);
       for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : EMPTY_LIST) {
@@ -182,7 +182,7 @@ export class Draft implements DraftNodeOwner {
   hasChangedCopies(): boolean {
     for (const { value, before } of this.#copies?.values() ?? []) {
       try {
-        if (Buffer.compare(new ValueWriter(2 * before.length).begin("", EXACT).value(value).finish(), before))
+        if (Buffer.compare(new ValueWriter(2 * before.length).begin("", EXACT_ENCODING).value(value).finish(), before))
           return true;
       } catch {
         return true;
@@ -207,7 +207,7 @@ export class Draft implements DraftNodeOwner {
     if (Array.isArray(original)) {
       if (copy !== undefined) this.#writeArray(writer, original, copy as unknown[]);
       else for (const key of read ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
-    } else if (copy !== undefined) this.#writeObject(writer, original, copy as Plain, part.deleted);
+    } else if (copy !== undefined) this.#writeObject(writer, original, copy as PlainObject, part.deleted);
     else if (read !== undefined) {
       const keys = Object.keys(original);
       for (let position = 0; position < keys.length; position++) {
@@ -225,7 +225,12 @@ export class Draft implements DraftNodeOwner {
    * Writes the changes of a plain object. A key that was deleted and set again is written as a deletion and an
    * addition, which moves it to the end of the key order.
    */
-  #writeObject(writer: ValueWriter, original: Plain, copy: Plain, deleted: ReadonlySet<unknown> | undefined): void {
+  #writeObject(
+    writer: ValueWriter,
+    original: PlainObject,
+    copy: PlainObject,
+    deleted: ReadonlySet<unknown> | undefined,
+  ): void {
     const keys = Object.keys(original);
     let kept = 0;
     for (let position = 0; position < keys.length; position++) {

@@ -6,17 +6,17 @@
  * Invariant: prefetching changes no state. Missing a key, or fetching a key needlessly, only costs time.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { encodeSortableNumber, SORTABLE_NUMBER_CHARS } from "../../../shared/objects/order.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { SmEntry } from "../../rsm/state-machine.js";
 import { FIRE_ENTRY_LIMITS } from "./apply-tasks.js";
 import { readIndexPage } from "./data-changes.js";
-import { EntryKind, OUTCOME_KINDS, readKind } from "./entry.js";
-import { readSent, readSentEnvelope } from "./outbox.js";
-import { type AppliedOutcome, EntryReader, StateChange } from "./outcome.js";
+import { EntryKind, OUTCOME_KINDS, readEntryKind } from "./entry.js";
+import { readSentEnvelope, readSentPlainMessage } from "./outbox.js";
+import { type AppliedOutcome, OutcomesEntryReader, StateChange } from "./outcome.js";
 import type { ShardData } from "./shard-data.js";
 import { TaskKind } from "./task.js";
-import { readTimer, TIMERS } from "./timer-rows.js";
+import { readTimer, TIMER_ROW_PREFIX } from "./timer-rows.js";
 
 type Data = Pick<ShardData, "tables" | "indexesOf">;
 
@@ -46,8 +46,8 @@ class EntryPrefetch {
   }
 
   add(r: ValueReader): void {
-    const kind = readKind(r);
-    if (OUTCOME_KINDS.includes(kind)) this.#outcomes(new EntryReader(r, 0, kind, (type) => type));
+    const kind = readEntryKind(r);
+    if (OUTCOME_KINDS.includes(kind)) this.#outcomes(new OutcomesEntryReader(r, 0, kind, (type) => type));
     else if (kind === EntryKind.Fire) this.#dueTimers(r.varint());
     else if (kind === EntryKind.IndexPage) {
       const { type, objects } = readIndexPage(r);
@@ -56,7 +56,8 @@ class EntryPrefetch {
       // Skip the id of the sending shard. Prefetch the target objects, which the runner reads as soon as the entry is
       // applied.
       r.varint();
-      for (const message of r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope)) this.#object(message);
+      for (const message of r.items(kind === EntryKind.Messages ? readSentPlainMessage : readSentEnvelope))
+        this.#object(message);
     }
   }
 
@@ -72,7 +73,7 @@ class EntryPrefetch {
     return this.finish();
   }
 
-  #outcomes(entry: EntryReader): void {
+  #outcomes(entry: OutcomesEntryReader): void {
     const add = (outcome: AppliedOutcome): boolean => {
       const { data, taskChanges, stateChange } = outcome;
       this.#object(outcome);
@@ -89,23 +90,23 @@ class EntryPrefetch {
     const { collections = [], entries = [], incarnation = 0 } = this.#data.tables.objects.get(type, key)?.refs ?? {};
     for (const { name, rows } of data?.collections ?? []) {
       const head = collections.find((one) => one.name === name);
-      if (head !== undefined) for (const [rowKey] of rows) this.#row("rows", encodeNumber(head.id) + rowKey);
+      if (head !== undefined) for (const [rowKey] of rows) this.#row("rows", encodeSortableNumber(head.id) + rowKey);
     }
     const values = data?.indexed?.values ?? [];
     const next = this.#data.indexesOf(type).flatMap(({ start }, at) => (values[at] ? start + values[at] : []));
     for (const entry of entries) if (!next.includes(entry)) this.#row("entries", entry + key);
     for (const entry of next) if (!entries.includes(entry)) this.#row("entries", entry + key);
     for (const { kind, label } of taskChanges) {
-      if (kind !== TaskKind.Effect) this.#row(TIMERS, encodeNumber(incarnation) + label);
+      if (kind !== TaskKind.Effect) this.#row(TIMER_ROW_PREFIX, encodeSortableNumber(incarnation) + label);
     }
   }
 
   #dueTimers(timeMs: number): void {
     const { rows } = this.#data.tables;
-    for (const due of rows.keys("due", { to: encodeNumber(timeMs + 1) }, FIRE_ENTRY_LIMITS.timers)) {
-      const key = due.slice(NUMBER_CHARS);
-      this.#row(TIMERS, key);
-      this.#later.push(() => this.#object(readTimer(key, rows.get(TIMERS, key) ?? "")));
+    for (const due of rows.keys("due", { to: encodeSortableNumber(timeMs + 1) }, FIRE_ENTRY_LIMITS.timers)) {
+      const key = due.slice(SORTABLE_NUMBER_CHARS);
+      this.#row(TIMER_ROW_PREFIX, key);
+      this.#later.push(() => this.#object(readTimer(key, rows.get(TIMER_ROW_PREFIX, key) ?? "")));
     }
   }
 

@@ -41,9 +41,9 @@
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { FEATURES } from "../../../shared/types/features.js";
-import { type BackupHold, writeHold } from "./holds.js";
-import { type SentMessage, writeSent } from "./outbox.js";
+import { REQUIRED_FEATURE_LEVELS } from "../../../shared/types/features.js";
+import { type BackupHold, writeBackupHold } from "./holds.js";
+import { type SentMessage, writeSentMessage } from "./outbox.js";
 import { isLegacyMessage, writeEnvelope } from "./task.js";
 import type { TaskResult } from "./task-store.js";
 
@@ -95,24 +95,24 @@ export const OUTCOME_KINDS: readonly number[] = [
 ];
 
 /** The feature level of a shard whose log has never raised it. */
-export const FIRST_LEVEL: number = FEATURES.createKeyspace;
+export const INITIAL_FEATURE_LEVEL: number = REQUIRED_FEATURE_LEVELS.createKeyspace;
 /** The feature level that adds version 0.3's entries, values and snapshots to object shards. */
-export const LEVEL_3: number = FEATURES.objectsOf03;
+export const LEVEL_3: number = REQUIRED_FEATURE_LEVELS.objectsOf03;
 /** The feature level that adds all the log entries and snapshot contents of version 0.4. */
-export const LEVEL_4: number = FEATURES.commandsOf04;
+export const LEVEL_4: number = REQUIRED_FEATURE_LEVELS.commandsOf04;
 
 /** A version for each object type, by type name. */
-export type Versions = ReadonlyMap<string, number>;
+export type TypeVersions = ReadonlyMap<string, number>;
 
 /** The object type versions that one replica's code has, as that replica has announced them in the log. */
-export interface Announcement {
+export interface VersionAnnouncement {
   /** The log index of the latest entry that announced `versions`. */
   readonly index: number;
-  readonly versions: Versions;
+  readonly versions: TypeVersions;
 }
 
 /** The latest announcement of each replica, by replica id. */
-export type Announcements = ReadonlyMap<number, Announcement>;
+export type VersionAnnouncements = ReadonlyMap<number, VersionAnnouncement>;
 
 /** Returns a writer that already has the header of an entry of this kind. `bytes` is the entry's expected size. */
 export function beginEntry(kind: number, bytes?: number): ValueWriter {
@@ -120,7 +120,7 @@ export function beginEntry(kind: number, bytes?: number): ValueWriter {
 }
 
 /** Reads the header of an entry and returns its kind. Throws MalformedError. */
-export function readKind(r: ValueReader): number {
+export function readEntryKind(r: ValueReader): number {
   const version = r.u8();
   if (version !== VERSION) throw new MalformedError(`an entry of version ${version}, expected ${VERSION}`);
   return r.u8();
@@ -132,7 +132,7 @@ export function messagesEntry(fromShardId: number, messages: readonly SentMessag
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
   for (const message of messages) {
-    if (isPlain) writeSent(w, message);
+    if (isPlain) writeSentMessage(w, message);
     else writeEnvelope(w.varint(message.number), message);
   }
   return w.finish();
@@ -146,24 +146,24 @@ export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
 }
 
 /** Builds the log entry that announces a replica's object type versions. An empty map withdraws the announcement. */
-export function versionsEntry(replicaId: number, versions: Versions): Uint8Array {
+export function versionsEntry(replicaId: number, versions: TypeVersions): Uint8Array {
   return writeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
 }
 
 /** Builds the log entry that raises the shard's feature level. */
-export function levelEntry(level: number): Uint8Array {
+export function featureLevelEntry(level: number): Uint8Array {
   return beginEntry(EntryKind.Level).varint(level).finish();
 }
 
-export function readLevel(r: ValueReader): number {
+export function readFeatureLevelEntry(r: ValueReader): number {
   const level = r.varint();
   r.end();
   return level;
 }
 
 /** Builds the log entry that begins or ends a backup hold (holds.ts). */
-export function holdEntry(hold: BackupHold): Uint8Array {
-  return writeHold(beginEntry(EntryKind.Hold), hold).finish();
+export function backupHoldEntry(hold: BackupHold): Uint8Array {
+  return writeBackupHold(beginEntry(EntryKind.Hold), hold).finish();
 }
 
 /**
@@ -171,17 +171,17 @@ export function holdEntry(hold: BackupHold): Uint8Array {
  * from `last` to `lower`. A sender that was restored from a backup needs this rewind, because the receiver would ignore
  * its messages up to `last`.
  */
-export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
+export function rewindReceivedNumberEntry(fromShardId: number, last: number, lower: number): Uint8Array {
   return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
 }
 
 /** Builds the entry that records a process crash during a run of this task (crash-guard.ts). */
-export function suspectEntry(taskId: number, processId: number): Uint8Array {
+export function taskCrashEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }
 
-/** Builds the log entry that retries, stops or drops tasks, and removes objects (`applyRepair`). */
-export function repairEntry(
+/** Builds the log entry that retries, stops or drops tasks, and removes objects (`applyTaskRepair`). */
+export function taskRepairEntry(
   tasks: readonly TaskResult[],
   removed: readonly Pick<Message, "type" | "key">[],
 ): Uint8Array {
@@ -192,20 +192,20 @@ export function repairEntry(
   return w.finish();
 }
 
-export function writeVersions(w: ValueWriter, versions: Versions): ValueWriter {
+export function writeVersions(w: ValueWriter, versions: TypeVersions): ValueWriter {
   w.varint(versions.size);
   for (const [type, version] of versions) w.text(type).varint(version);
   return w;
 }
 
-export function writeAnnouncements(w: ValueWriter, announced: Announcements): ValueWriter {
+export function writeAnnouncements(w: ValueWriter, announced: VersionAnnouncements): ValueWriter {
   w.varint(announced.size);
   for (const [replicaId, { index, versions }] of announced) writeVersions(w.varint(replicaId).varint(index), versions);
   return w;
 }
 
 /** Decodes the latest announcement of each replica: the object type versions that the replica's code has. */
-export function readAnnouncements(r: ValueReader): Announcements {
+export function readAnnouncements(r: ValueReader): VersionAnnouncements {
   return new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }]));
 }
 

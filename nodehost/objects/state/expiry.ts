@@ -1,7 +1,8 @@
 /**
  * Finds the objects whose expiry is due, and fires their timers ahead of a backlog.
  *
- *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. The named timers that
+ *   applyFireNamedTimers  varint time; varint count, each a varint incarnation and the text name of a timer. The named
+ *   timers that
  *              are due at that time become tasks
  */
 import type { Message } from "../../../shared/objects/message.js";
@@ -56,17 +57,17 @@ export function dueExpiryOf(machine: Expiries, stored: StoredObject | undefined,
 }
 
 /** Builds the log entry that turns these timers into tasks, if they are due at `timeMs`. */
-export function fireNamedEntry(timeMs: number, timers: readonly TimerName[]): Uint8Array {
+export function fireNamedTimersEntry(timeMs: number, timers: readonly TimerName[]): Uint8Array {
   const w = beginEntry(EntryKind.FireNamed).varint(timeMs).varint(timers.length);
   for (const { incarnation, label } of timers) w.varint(incarnation).text(label);
   return w.finish();
 }
 
 /**
- * Applies a `fireNamed` entry, which turns the named timers into tasks if they are due. If the entry is malformed, it
- * throws MalformedError before it changes anything.
+ * Applies a `applyFireNamedTimers` entry, which turns the named timers into tasks if they are due. If the entry is
+ * malformed, it throws MalformedError before it changes anything.
  */
-export function fireNamed({ data, tasks }: TaskApplyContext, r: ValueReader): void {
+export function applyFireNamedTimers({ data, tasks }: TaskApplyContext, r: ValueReader): void {
   const timeMs = r.varint();
   const names = r.items(() => ({ incarnation: r.varint(), label: r.text() }));
   r.end();

@@ -9,7 +9,7 @@
  *   replace  failure, bytes of an entry with outcomes
  */
 import { LIMITS } from "../../../shared/limits.js";
-import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { qualifiedEffectName, taskSizeBytes } from "./task-store.js";
@@ -94,7 +94,7 @@ export class GivenUpEffects {
 
   /** Adds one effect of a snapshot. */
   restore(r: ValueReader): void {
-    const [number, id, message] = [r.varint(), r.varint(), readMessage(r)];
+    const [number, id, message] = [r.varint(), r.varint(), readObjectMessage(r)];
     const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readFinalFailure(r) };
     this.remove(id);
     this.#put(effect);
@@ -146,8 +146,8 @@ export function readFinalFailure(r: ValueReader): FinalFailure {
   return { timeMs: r.varint(), reason: r.text(), error: r.text() };
 }
 
-export function writeGivenUp(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
-  writeMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
+export function writeGivenUpEffect(w: ValueWriter, effect: GivenUpEffect): ValueWriter {
+  writeObjectMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
   return writeFinalFailure(w, effect);
 }
 
@@ -162,6 +162,6 @@ export function forgetGivenUpEntry(effects: readonly GivenUpEffect[]): Uint8Arra
  * Builds the log entry for an import's outcomes. If an outcome replaces an existing object, that object's effects are
  * given up with `failure`: they never run again.
  */
-export function replaceEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
+export function replaceObjectsEntry(failure: FinalFailure, outcomes: Uint8Array): Uint8Array {
   return writeFinalFailure(beginEntry(EntryKind.Replace), failure).blob(outcomes).finish();
 }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeValue } from "../../../shared/objects/value.js";
-import { holdEntry, LEVEL_3, levelEntry, messagesEntry } from "./entry.js";
+import { backupHoldEntry, featureLevelEntry, LEVEL_3, messagesEntry } from "./entry.js";
 import { BackupHoldState } from "./holds.js";
 import { BACKUP_HOLD_RESULT, ObjectMachine } from "./machine.js";
 import { TaskKind } from "./task.js";
@@ -19,9 +19,9 @@ test("a delivery from a replica that did not know the hold yet is refused when i
     args: encodeValue([], "arguments"),
   };
   const hold = { id: "backup", untilMs: 1_000 };
-  apply(levelEntry(LEVEL_3));
-  apply(holdEntry({ ...hold, state: BackupHoldState.Active }));
+  apply(featureLevelEntry(LEVEL_3));
+  apply(backupHoldEntry({ ...hold, state: BackupHoldState.Active }));
   assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [BACKUP_HOLD_RESULT, 0]);
-  apply(holdEntry({ ...hold, state: BackupHoldState.Released }));
+  apply(backupHoldEntry({ ...hold, state: BackupHoldState.Released }));
   assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [{ value: 0 }, 1]);
 });

@@ -26,7 +26,7 @@ export interface BackupHold {
 /** The most recent holds, oldest first. Only the last one can be active. */
 export type BackupHolds = readonly BackupHold[];
 
-export function activeHold(holds: BackupHolds): BackupHold | undefined {
+export function activeBackupHold(holds: BackupHolds): BackupHold | undefined {
   const last = holds.at(-1);
   return last?.state === BackupHoldState.Active ? last : undefined;
 }
@@ -36,7 +36,7 @@ export function activeHold(holds: BackupHolds): BackupHold | undefined {
  * hold that is still active.
  */
 export function applyBackupHold(holds: BackupHolds, hold: BackupHold): BackupHolds {
-  const active = activeHold(holds);
+  const active = activeBackupHold(holds);
   if (hold.state !== BackupHoldState.Active) {
     return active?.id === hold.id ? [...holds.slice(0, -1), { ...active, state: hold.state }] : holds;
   }
@@ -45,10 +45,10 @@ export function applyBackupHold(holds: BackupHolds, hold: BackupHold): BackupHol
   return [...ended, hold].slice(-REMEMBERED);
 }
 
-export function writeHold(w: ValueWriter, { id, untilMs, state }: BackupHold): ValueWriter {
+export function writeBackupHold(w: ValueWriter, { id, untilMs, state }: BackupHold): ValueWriter {
   return w.text(id).varint(untilMs).u8(state);
 }
 
-export function readHold(r: ValueReader): BackupHold {
+export function readBackupHold(r: ValueReader): BackupHold {
   return { id: r.text(), untilMs: r.varint(), state: r.u8() };
 }

@@ -6,17 +6,17 @@
  *   imports      checksum of an import's first object, space, key of that object → the progress that the client has noted
  *   asks         incarnation → number of its asks whose replies have not arrived
  */
-import { encodeNumber, justAfter } from "../../../shared/objects/order.js";
+import { encodeSortableNumber, successorKey } from "../../../shared/objects/order.js";
 import type { Table } from "../table/port.js";
 import type { StoredObject } from "./stored-object.js";
 import { objectIdOf } from "./task-store.js";
 
 /** The prefix, in the table of rows, for held objects. The top of this file describes the rows under each prefix. */
-export const HELD_OBJECTS = "heldObjects";
+export const HELD_OBJECTS_PREFIX = "heldObjects";
 /** The prefix, in the table of rows, for the progress of imports. */
-export const IMPORTS = "imports";
+export const IMPORT_PROGRESS_PREFIX = "imports";
 /** The prefix, in the table of rows, for the counts of asks whose replies have not arrived. */
-export const ASKS = "asks";
+export const OPEN_ASKS_PREFIX = "asks";
 
 type ObjectName = Pick<StoredObject, "type" | "key">;
 
@@ -38,8 +38,8 @@ export class ImportRows {
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
-    this.#heldCount = rows.counts().get(HELD_OBJECTS) ?? 0;
-    this.#askerCount = rows.counts().get(ASKS) ?? 0;
+    this.#heldCount = rows.counts().get(HELD_OBJECTS_PREFIX) ?? 0;
+    this.#askerCount = rows.counts().get(OPEN_ASKS_PREFIX) ?? 0;
   }
 
   get heldCount(): number {
@@ -51,39 +51,41 @@ export class ImportRows {
   }
 
   held(object: ObjectName): HeldObject | undefined {
-    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS, objectIdOf(object));
+    const row = this.#heldCount === 0 ? undefined : this.#rows.get(HELD_OBJECTS_PREFIX, objectIdOf(object));
     if (row === undefined) return undefined;
     const [alarmId = 0, missingPages = 0] = row.split(" ").map(Number);
     return { alarmId, missingPages };
   }
 
   listHeld(after: ObjectName | undefined, limit: number): ObjectName[] {
-    const from = after === undefined ? "" : justAfter(objectIdOf(after));
-    return this.#rows.keys(HELD_OBJECTS, { from }, limit).map((rowKey) => {
+    const from = after === undefined ? "" : successorKey(objectIdOf(after));
+    return this.#rows.keys(HELD_OBJECTS_PREFIX, { from }, limit).map((rowKey) => {
       return { type: rowKey.slice(0, rowKey.indexOf(" ")), key: objectKeyOfRowKey(rowKey) };
     });
   }
 
   setHeld(object: ObjectName, { alarmId, missingPages }: HeldObject): void {
-    if (this.#rows.set(HELD_OBJECTS, objectIdOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
+    if (this.#rows.set(HELD_OBJECTS_PREFIX, objectIdOf(object), `${alarmId} ${missingPages}`)) this.#heldCount += 1;
   }
 
   deleteHeld(object: ObjectName): void {
-    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS, objectIdOf(object))) this.#heldCount -= 1;
+    if (this.#heldCount > 0 && this.#rows.delete(HELD_OBJECTS_PREFIX, objectIdOf(object))) this.#heldCount -= 1;
   }
 
   /** Returns the progress that an import has recorded, or "" if it has recorded none. */
   progress(id: string): string {
-    return this.#rows.get(IMPORTS, id) ?? "";
+    return this.#rows.get(IMPORT_PROGRESS_PREFIX, id) ?? "";
   }
 
   setProgress(id: string, progress: string): void {
-    if (progress === "") this.#rows.delete(IMPORTS, id);
-    else this.#rows.set(IMPORTS, id, progress);
+    if (progress === "") this.#rows.delete(IMPORT_PROGRESS_PREFIX, id);
+    else this.#rows.set(IMPORT_PROGRESS_PREFIX, id, progress);
   }
 
   openAsks(incarnation: number): number {
-    return this.#askerCount === 0 ? 0 : Number(this.#rows.get(ASKS, encodeNumber(incarnation)) ?? 0);
+    return this.#askerCount === 0
+      ? 0
+      : Number(this.#rows.get(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation)) ?? 0);
   }
 
   /**
@@ -93,11 +95,12 @@ export class ImportRows {
   countAsks(incarnation: number, change: number): void {
     const count = this.openAsks(incarnation) + change;
     if (count <= 0) this.deleteAsks(incarnation);
-    else if (this.#rows.set(ASKS, encodeNumber(incarnation), String(count))) this.#askerCount += 1;
+    else if (this.#rows.set(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation), String(count))) this.#askerCount += 1;
   }
 
   deleteAsks(incarnation: number): void {
-    if (this.#askerCount > 0 && this.#rows.delete(ASKS, encodeNumber(incarnation))) this.#askerCount -= 1;
+    if (this.#askerCount > 0 && this.#rows.delete(OPEN_ASKS_PREFIX, encodeSortableNumber(incarnation)))
+      this.#askerCount -= 1;
   }
 }
 

@@ -13,7 +13,7 @@
  * - An index keeps its entries for as long as its name and version are declared.
  * - The start of an index is never used again for another index.
  */
-import { encodeNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
+import { encodeSortableNumber, rangeWithPrefix } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { INDEX_FAILURE_MARKER, type IndexDeclaration, type IndexPage } from "./data-changes.js";
@@ -115,7 +115,7 @@ export class IndexSets {
    */
   declare(type: string, declaration: IndexDeclaration, checksums?: readonly number[]): void {
     const old = this.#sets.get(type);
-    if (checksums === undefined && isDeclared(declaration, old)) return;
+    if (checksums === undefined && matchesIndexDeclaration(declaration, old)) return;
     const next = this.#owner.objects.keys(type, {}, 1).length === 0 ? undefined : "";
     const indexes = declaration.names.map((name, at): StoredIndex => {
       const kept = old?.indexes.find((index) => isSameIndex(declaration, at, index));
@@ -211,7 +211,7 @@ export function readIndexSet(row: string): IndexSet {
 }
 
 /** True if the stored indexes in `set` are exactly those of the declaration. */
-export function isDeclared(declaration: IndexDeclaration, set: IndexSet | undefined): boolean {
+export function matchesIndexDeclaration(declaration: IndexDeclaration, set: IndexSet | undefined): boolean {
   if (set === undefined) return declaration.names.length === 0;
   const { indexes } = set;
   return indexes.length === declaration.names.length && indexes.every((one, at) => isSameIndex(declaration, at, one));
@@ -231,5 +231,5 @@ export function isSameIndex({ version, names, versions }: IndexDeclaration, at: 
  * `position`.
  */
 export function indexKeyPrefix(id: number, position: number): string {
-  return encodeNumber(id) + String.fromCharCode(position & 0x7f);
+  return encodeSortableNumber(id) + String.fromCharCode(position & 0x7f);
 }

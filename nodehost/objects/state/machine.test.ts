@@ -11,19 +11,19 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../app.js";
 import { Draft } from "./draft.js";
 import {
+  backupHoldEntry,
   deliveredEntry,
   EntryKind,
-  holdEntry,
-  levelEntry,
+  featureLevelEntry,
   messagesEntry,
-  repairEntry,
-  rewindEntry,
-  suspectEntry,
+  rewindReceivedNumberEntry,
+  taskCrashEntry,
+  taskRepairEntry,
   versionsEntry,
 } from "./entry.js";
 import { BackupHoldState } from "./holds.js";
 import { ObjectMachine } from "./machine.js";
-import { AnswerKind, encodeEntry, type Outcome, StateChange } from "./outcome.js";
+import { AnswerKind, encodeOutcomesEntry, type Outcome, StateChange } from "./outcome.js";
 import { TaskKind } from "./task.js";
 
 const LATEST_MS = 10_000;
@@ -80,7 +80,7 @@ class Replica {
       bytes: [],
       ...stateChange,
     };
-    const cmd = encodeEntry(timeMs, [{ ...PLAIN, ...outcome }]);
+    const cmd = encodeOutcomesEntry(timeMs, [{ ...PLAIN, ...outcome }]);
     return this.entry(cmd);
   }
 
@@ -229,7 +229,7 @@ test("a call that is proposed both bound and unbound while the level rises count
   const replica = new Replica();
   assert.ok(replica.apply(id(1), { sent: [MESSAGE] }));
   assert.equal(replica.apply(id(2), bound(id(2))), false, "version 0.2 skips a bound outcome, so all replicas must");
-  replica.entry(levelEntry(3));
+  replica.entry(featureLevelEntry(3));
   assert.equal(replica.apply(id(1), { sent: [MESSAGE], ...bound(id(1)) }), false);
   assert.ok(replica.apply(id(2), { sent: [MESSAGE], ...bound(id(2)) }));
   assert.equal(replica.apply(id(2), { sent: [MESSAGE] }), false);
@@ -238,14 +238,14 @@ test("a call that is proposed both bound and unbound while the level rises count
 
 test("a delivery that was proposed before a hold is refused when it is applied after it", () => {
   const replica = new Replica();
-  replica.entry(levelEntry(3));
-  replica.entry(holdEntry({ id: "h", untilMs: 5, state: BackupHoldState.Active }));
+  replica.entry(featureLevelEntry(3));
+  replica.entry(backupHoldEntry({ id: "h", untilMs: 5, state: BackupHoldState.Active }));
   assert.equal(replica.entry(messagesEntry(7, [{ number: 1, ...MESSAGE }])), false);
   assert.deepEqual([replica.machine.tasks.all.size, replica.machine.received.size], [0, 0]);
 });
 
 test("a replica stops at a feature level that it does not know", () => {
-  assert.throws(() => new Replica().entry(levelEntry(1002)), {
+  assert.throws(() => new Replica().entry(featureLevelEntry(1002)), {
     code: "DL_ERR_VERSION",
     message: /install version 1\.2/,
   });
@@ -258,13 +258,13 @@ function bound(call: CallId, isKeyed = false): Partial<Outcome> {
 
 /** Adds the entries of feature level 3 to those of `addTasks`. */
 function addLevel3(replica: Replica): void {
-  assert.ok(replica.entry(levelEntry(3)));
+  assert.ok(replica.entry(featureLevelEntry(3)));
   assert.ok(replica.apply(id(200), bound(id(200))));
   assert.ok(replica.apply(id(1), bound({ ...id(1), client: "k" }, true)));
-  assert.ok(replica.entry(rewindEntry(7, replica.machine.received.get(7) ?? 0, 4)));
-  assert.ok(replica.entry(holdEntry({ id: "h", untilMs: 70, state: BackupHoldState.Active })));
-  assert.ok(replica.entry(suspectEntry(2, 9)));
-  assert.ok(replica.entry(repairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
+  assert.ok(replica.entry(rewindReceivedNumberEntry(7, replica.machine.received.get(7) ?? 0, 4)));
+  assert.ok(replica.entry(backupHoldEntry({ id: "h", untilMs: 70, state: BackupHoldState.Active })));
+  assert.ok(replica.entry(taskCrashEntry(2, 9)));
+  assert.ok(replica.entry(taskRepairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
 }
 
 /** The entries of a replica, then its snapshot. */

@@ -15,41 +15,41 @@ import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
-import { justAfter } from "../../../shared/objects/order.js";
-import { HOLDS_OBJECTS, SPLIT_LOAD } from "../../../shared/objects/port.js";
+import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
+import { successorKey } from "../../../shared/objects/order.js";
+import { HOLDS_OBJECTS, SPLIT_LOAD_METHOD } from "../../../shared/objects/port.js";
 import { readStateRoot, type StateContainer, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { HASH_IN_STEPS, type NextStep } from "../../../shared/scheduling/sliced.js";
-import { HAS_FREE_PAGES, ONLY_DELETES } from "../../../shared/types/capacity.js";
-import type { SplitLoad } from "../../../shared/types/control.js";
-import { FEATURE_LEVEL, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
+import { HASH_IN_STEPS, type StepScheduler } from "../../../shared/scheduling/sliced.js";
+import { HAS_FREE_PAGES, IS_DELETE_ONLY_COMMAND } from "../../../shared/types/capacity.js";
+import type { SplitCostFactors } from "../../../shared/types/control.js";
+import { FEATURE_LEVEL_MAX, type ShardFeature, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { MEMORY_USE, type StateMachineMemory } from "../../../shared/types/heap.js";
-import { ESTIMATE_BYTES, REPLAY_BYTES } from "../../../shared/types/storage.js";
+import { ESTIMATE_BYTES, REPLAY_COST_BYTES } from "../../../shared/types/storage.js";
 import type {
   ConcurrentStateMachine,
-  PartialUpdate,
+  PartialBatchUpdater,
   Result,
   SmEntry,
   SnapshotSink,
   SnapshotSource,
 } from "../../rsm/state-machine.js";
-import { SlotCache } from "../table/slot-cache.js";
-import { Answers } from "./answers.js";
-import { applyImport, applyRelease } from "./apply-import.js";
+import { TableCache } from "../table/slot-cache.js";
+import { StoredAnswers } from "./answers.js";
+import { applyImport, applyReleaseTimers } from "./apply-import.js";
 import {
+  addToOutbox,
   applyAttemptBatch,
-  applyRepair,
   applyTaskChanges,
+  applyTaskRepair,
   deriveLegacyProvenance,
   fireDueTimers,
   needsIncarnation,
-  receive,
-  send,
+  receiveMessageAsTask,
   type TaskApplyContext,
 } from "./apply-tasks.js";
-import { ChangeLog, type ChangeLogHead, readChangeLogEntry } from "./change-log.js";
+import { ChangeLog, type ChangeLogHead, readChangeLogSizeEntry } from "./change-log.js";
 import {
-  readDeclareEntry,
+  readIndexDeclareEntry,
   readIndexPage,
   readLegacyIndexBuildPage,
   readStagedRowsPart,
@@ -57,37 +57,50 @@ import {
 } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
-  type Announcement,
   EntryKind,
-  FIRST_LEVEL,
+  INITIAL_FEATURE_LEVEL,
   OUTCOME_KINDS,
-  readKind,
-  readLevel,
+  readEntryKind,
+  readFeatureLevelEntry,
   readVersions,
-  type Versions,
+  type TypeVersions,
+  type VersionAnnouncement,
 } from "./entry.js";
-import { fireNamed } from "./expiry.js";
-import { GivenUpEffects, readFinalFailure, writeGivenUp } from "./given-up.js";
-import { activeHold, applyBackupHold, type BackupHolds, readHold } from "./holds.js";
-import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
-import { type AppliedOutcome, EntryReader, type OutcomeApplier, StateChange, storesNothing } from "./outcome.js";
+import { applyFireNamedTimers } from "./expiry.js";
+import { GivenUpEffects, readFinalFailure, writeGivenUpEffect } from "./given-up.js";
+import { activeBackupHold, applyBackupHold, type BackupHolds, readBackupHold } from "./holds.js";
+import {
+  Outbox,
+  readSentEnvelope,
+  readSentFrame,
+  readSentPlainMessage,
+  type SentMessage,
+  writeSentMessage,
+} from "./outbox.js";
+import {
+  type AppliedOutcome,
+  type OutcomeApplier,
+  OutcomesEntryReader,
+  StateChange,
+  storesNothing,
+} from "./outcome.js";
 import { patchState } from "./patch-state.js";
-import { type DataListener, type MemoryTables, memoryTables, ShardData, type Tables } from "./shard-data.js";
+import { type DataListener, type MemoryTables, memoryTables, ShardData, type ShardTables } from "./shard-data.js";
 import { isPaused, shardStateOf } from "./shard-state.js";
 import {
   type BulkSnapshotReaders,
   type InMemoryState,
   type MachineOptions,
-  PIECE_BYTES,
   readRow,
   readSnapshot,
+  SNAPSHOT_PIECE_BYTES,
   type SnapshotHead,
   type SnapshotStateView,
-  writeHead,
   writeSnapshot,
+  writeSnapshotHead,
 } from "./snapshot.js";
 import {
-  afterSplitStep,
+  applySplitEntry,
   FROZEN_SHARD_RESULT,
   isDeliveryToSelf,
   isRetired,
@@ -97,7 +110,7 @@ import {
 } from "./split.js";
 import { encodedObjectReader, StoredObject } from "./stored-object.js";
 import { isEffectOrResult } from "./task.js";
-import { readAttemptBatch, type Stall } from "./task-changes.js";
+import { type EventLoopStall, readAttemptBatch } from "./task-changes.js";
 import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /**
@@ -107,7 +120,7 @@ import { readTaskResult, type Task, type TaskListener, TaskStore, writeTask } fr
 const ALL_APPLIED: Result = { value: 0 };
 /** The result of a message delivery that the shard has refused because a backup is in progress (holds.ts). */
 export const BACKUP_HOLD_RESULT: Result = { value: 1 };
-const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
+const MALFORMED: Result = { value: OUTCOMES_PER_ENTRY_MAX + 1 };
 
 /**
  * How replicas apply one kind of entry. Once a rule has shipped in a release, it must not change, or replicas of
@@ -153,7 +166,7 @@ function byKind(rules: Record<keyof typeof EntryKind, EntryRule>): readonly (Ent
 export interface MachineListener extends TaskListener {
   onTimer(dueMs: number): void;
   onSent(message: SentMessage): void;
-  onStall(stall: Stall): void;
+  onStall(stall: EventLoopStall): void;
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
   /** Called when there are indexes to build, or rows to remove. */
@@ -185,23 +198,23 @@ const REPLAY = { outcomeBytes: 64, coldBytes: 1_024 };
  */
 export abstract class ShardMachine {
   readonly [HOLDS_OBJECTS] = true;
-  readonly pieceBytes = PIECE_BYTES;
+  readonly pieceBytes = SNAPSHOT_PIECE_BYTES;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
-  readonly #cache: SlotCache;
+  readonly #cache: TableCache;
   /** The tables that an in-memory state machine uses. In an on-disk state machine, these tables stay empty. */
   #memory: MemoryTables;
   #data: ShardData;
-  #answers = new Answers();
+  #answers = new StoredAnswers();
   #tasks = this.#newTasks();
   #outbox = new Outbox();
   #givenUp = new GivenUpEffects();
   #received = new Map<number, number>();
   #written = new Map<string, number>();
-  #announced = new Map<number, Announcement>();
+  #announced = new Map<number, VersionAnnouncement>();
   #index = 0;
-  #level = FIRST_LEVEL;
+  #level = INITIAL_FEATURE_LEVEL;
   #holds: BackupHolds = [];
   #split = NEVER_SPLIT;
   #changeLog: ChangeLog | undefined;
@@ -210,7 +223,7 @@ export abstract class ShardMachine {
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions = {}) {
     this.replicaId = replicaId;
     this.definitions = definitions;
-    this.#cache = options.cache ?? new SlotCache(LIMITS.objectCacheBytes);
+    this.#cache = options.cache ?? new TableCache(LIMITS.objectCacheBytes);
     this.#memory = memoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
   }
@@ -253,7 +266,7 @@ export abstract class ShardMachine {
     return this.#changeLog;
   }
 
-  get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes" | "clients"> {
+  get answers(): Pick<StoredAnswers, "find" | "shortage" | "timeMs" | "bytes" | "clients"> {
     return this.#answers;
   }
 
@@ -277,17 +290,17 @@ export abstract class ShardMachine {
   }
 
   /** For each object type, the highest version that has written a state. */
-  get written(): Versions {
+  get written(): TypeVersions {
     return this.#written;
   }
 
   /** The object type versions that each replica has announced for its code, by replica id. */
-  get announced(): ReadonlyMap<number, Announcement> {
+  get announced(): ReadonlyMap<number, VersionAnnouncement> {
     return this.#announced;
   }
 
   /** The object type versions that the other replicas have announced for their code. */
-  versionsOfOthers(): Versions[] {
+  versionsOfOthers(): TypeVersions[] {
     return [...this.#announced].flatMap(([id, { versions }]) => (id === this.replicaId ? [] : [versions]));
   }
 
@@ -333,15 +346,15 @@ export abstract class ShardMachine {
     return items * WORK_HEAP_BYTES + tasks.messageBytes + tasks.effectBudget.bytes + outbox.bytes + answers.bytes;
   }
 
-  protected get memory(): MemoryTables & { readonly cache: SlotCache } {
+  protected get memory(): MemoryTables & { readonly cache: TableCache } {
     return { ...this.#memory, cache: this.#cache };
   }
 
-  [REPLAY_BYTES](): number {
+  [REPLAY_COST_BYTES](): number {
     return this.#replayBytes + this.#memory.objects.coldChanges * REPLAY.coldBytes;
   }
 
-  [SPLIT_LOAD](): SplitLoad {
+  [SPLIT_LOAD_METHOD](): SplitCostFactors {
     const { objects, rows } = this.#data.tables;
     const { bytes, keyedBytes, clients } = this.#answers;
     return {
@@ -359,7 +372,7 @@ export abstract class ShardMachine {
 
   /** Returns up to `limit` keys of objects of this type, starting after the key `after`. */
   keys(type: string, after: string | undefined, limit: number): readonly string[] {
-    return this.#data.tables.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
+    return this.#data.tables.objects.keys(type, { from: after === undefined ? "" : successorKey(after) }, limit);
   }
 
   /**
@@ -387,10 +400,10 @@ export abstract class ShardMachine {
     AlarmOutcomes: { needs: "provenance", apply: (m, r, kind) => m.#applyOutcomes(r, kind) },
     Replace: { needs: "replacedEffects", apply: (m, r) => m.#replace(r) },
     Import: { needs: "importRules", apply: (m, r) => m.#import(r) },
-    Release: { needs: "importRules", isUpkeep: true, apply: (m, r) => applyRelease(m.#taskState(), r) },
+    Release: { needs: "importRules", isUpkeep: true, apply: (m, r) => applyReleaseTimers(m.#taskState(), r) },
     ImportProgress: { needs: "importRules", apply: (m, r) => m.#data.imports.setProgress(r.text(), r.text()) },
 
-    Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSent)) },
+    Messages: { frozen: "own", apply: (m, r) => m.#receive(r.varint(), r.items(readSentPlainMessage)) },
     Envelopes: {
       needs: "timersAndEffects",
       frozen: "own",
@@ -401,7 +414,7 @@ export abstract class ShardMachine {
     Hold: { needs: "holds", frozen: "all", isUpkeep: true, apply: (m, r) => m.#hold(r) },
 
     Fire: { needs: "timersAndEffects", isUpkeep: true, apply: (m, r) => fireDueTimers(m.#taskState(), r.varint()) },
-    FireNamed: { needs: "fireNamed", isUpkeep: true, apply: (m, r) => fireNamed(m.#taskState(), r) },
+    FireNamed: { needs: "fireNamed", isUpkeep: true, apply: (m, r) => applyFireNamedTimers(m.#taskState(), r) },
     Effects: {
       needs: "timersAndEffects",
       isUpkeep: true,
@@ -420,7 +433,7 @@ export abstract class ShardMachine {
     ChangeLog: { needs: "changeLog", isUpkeep: true, apply: (m, r) => m.#setChangeLog(r) },
 
     Versions: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#announce(r) },
-    Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readLevel(r)) },
+    Level: { frozen: "all", isUpkeep: true, apply: (m, r) => m.#applyLevel(readFeatureLevelEntry(r)) },
     Freeze: { needs: "splits", frozen: "all", apply: (m, r, kind) => m.#applySplitStep(r, kind) },
     Thaw: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
     Retire: { needs: "splits", frozen: "all", isUpkeep: true, apply: (m, r, kind) => m.#applySplitStep(r, kind) },
@@ -430,11 +443,11 @@ export abstract class ShardMachine {
    * True if the entry is accepted even on a full disk: a maintenance entry (`isUpkeep`), or outcomes that do nothing
    * but remove objects.
    */
-  [ONLY_DELETES](entry: Uint8Array): boolean {
+  [IS_DELETE_ONLY_COMMAND](entry: Uint8Array): boolean {
     const r = new ValueReader(entry);
-    const kind = readKind(r);
+    const kind = readEntryKind(r);
     if (!OUTCOME_KINDS.includes(kind)) return ShardMachine.#ENTRIES[kind]?.isUpkeep === true;
-    const outcomes = new EntryReader(r, 0, kind, (type) => type);
+    const outcomes = new OutcomesEntryReader(r, 0, kind, (type) => type);
     for (let left = outcomes.count; left > 0; left--) if (!outcomes.next(storesNothing)) return false;
     return true;
   }
@@ -448,7 +461,7 @@ export abstract class ShardMachine {
     this.#replayBytes += cmd.length;
     try {
       const r = new ValueReader(cmd);
-      const kind = readKind(r);
+      const kind = readEntryKind(r);
       const rule = ShardMachine.#ENTRIES[kind] ?? UNKNOWN_KIND;
       if (rule.needs !== undefined && !shardSupports(this.#level, rule.needs)) return MALFORMED;
       if (this.isFrozen && rule.frozen !== "all" && !(rule.frozen === "own" && isDeliveryToSelf(this.#split, r)))
@@ -461,7 +474,7 @@ export abstract class ShardMachine {
   }
 
   #applyOutcomes(r: ValueReader, kind: number, perform = this.#perform): Result {
-    const entry = new EntryReader(r, this.#index, kind, this.#shared);
+    const entry = new OutcomesEntryReader(r, this.#index, kind, this.#shared);
     let refused: readonly number[] = EMPTY_LIST;
     this.#replayBytes += entry.count * REPLAY.outcomeBytes;
     this.#answers.advance(entry.timeMs);
@@ -474,7 +487,7 @@ export abstract class ShardMachine {
 
   #replace(r: ValueReader): Result {
     const [failure, outcomes] = [readFinalFailure(r), new ValueReader(r.blob())];
-    const kind = readKind(outcomes);
+    const kind = readEntryKind(outcomes);
     if (!OUTCOME_KINDS.includes(kind)) return MALFORMED;
     return this.#applyOutcomes(outcomes, kind, (outcome, reader, end) => {
       const effects = this.effectsOf(outcome);
@@ -489,12 +502,12 @@ export abstract class ShardMachine {
   }
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
-    if (activeHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;
+    if (activeBackupHold(this.#holds) !== undefined) return BACKUP_HOLD_RESULT;
     const state = this.#taskState();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
       this.#received.set(fromShardId, message.number);
-      receive(state, message);
+      receiveMessageAsTask(state, message);
     }
     return ALL_APPLIED;
   }
@@ -506,7 +519,7 @@ export abstract class ShardMachine {
 
   #applySplitStep(r: ValueReader, kind: number): void {
     const before = this.#split;
-    this.#split = afterSplitStep(before, kind, r, isPaused(this));
+    this.#split = applySplitEntry(before, kind, r, isPaused(this));
     if (this.#split === before) return;
     this.#sealIfDrained();
     if (isRetired(this)) this.#dropObjects();
@@ -531,11 +544,11 @@ export abstract class ShardMachine {
   }
 
   #hold(r: ValueReader): void {
-    this.#holds = applyBackupHold(this.#holds, readHold(r));
+    this.#holds = applyBackupHold(this.#holds, readBackupHold(r));
   }
 
   #repair(r: ValueReader): Result {
-    return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
+    return { value: applyTaskRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
   }
 
   #forget(r: ValueReader): void {
@@ -543,12 +556,12 @@ export abstract class ShardMachine {
   }
 
   #declare(r: ValueReader): void {
-    const declared = readDeclareEntry(r);
+    const declared = readIndexDeclareEntry(r);
     this.#data.indexSets.declare(declared.type, declared, declared.checksums);
   }
 
   #setChangeLog(r: ValueReader): void {
-    const head = readChangeLogEntry(r, this.#index);
+    const head = readChangeLogSizeEntry(r, this.#index);
     if (head.bytesMax > 0) {
       this.#changeLog ??= this.#openChangeLog(head);
       this.#changeLog.resize(head.bytesMax);
@@ -598,7 +611,7 @@ export abstract class ShardMachine {
    * the replica skipped the entries of that level instead, it could become leader with a stale state.
    */
   #raise(level: number): void {
-    if (level > FEATURE_LEVEL) {
+    if (level > FEATURE_LEVEL_MAX) {
       const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
       throw new OpError("DL_ERR_VERSION", what);
     }
@@ -645,7 +658,7 @@ export abstract class ShardMachine {
     }
     if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmProvenance);
     if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
-    for (const message of sent) send(this.#taskState(), message);
+    for (const message of sent) addToOutbox(this.#taskState(), message);
     return true;
   };
 
@@ -669,7 +682,7 @@ export abstract class ShardMachine {
 
   readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
-  #dataIn(tables: Tables, level = this.#level): ShardData {
+  #dataIn(tables: ShardTables, level = this.#level): ShardData {
     const listener: DataListener = {
       onDeclared: (type, version) => this.#noteWritten(type, version),
       onMaintenanceDue: () => this.listener?.onMaintenanceDue(),
@@ -743,7 +756,7 @@ export abstract class ShardMachine {
    * Reads a snapshot into a state machine that was cleared. `loaders` add the snapshot's objects and rows to `tables`.
    */
   protected async recoverInto(
-    tables: Tables,
+    tables: ShardTables,
     source: SnapshotSource,
     signal: AbortSignal,
     loaders: Pick<BulkSnapshotReaders, "objectFrame" | "row">,
@@ -760,7 +773,7 @@ export abstract class ShardMachine {
     this.#restore(head, isRetired(head) ? memoryTables(this.#cache) : tables);
   }
 
-  #restore(head: SnapshotHead, tables: Tables): void {
+  #restore(head: SnapshotHead, tables: ShardTables): void {
     this.#data = this.#dataIn(tables, head.level);
     this.#index = head.index;
     this.#answers.startAt(head.timeMs);
@@ -775,17 +788,17 @@ export abstract class ShardMachine {
     this.#tasks.suspects = new Map([...head.suspects].filter(([id]) => this.#tasks.all.has(id)));
     this.#split = head.split;
     this.#changeLog = head.changeLog && this.#openChangeLog(head.changeLog);
-    this.#level = FIRST_LEVEL;
+    this.#level = INITIAL_FEATURE_LEVEL;
     this.#raise(head.level);
     this.listener?.onRestored();
   }
 
   protected clear(): void {
-    this.#replayBytes = this[REPLAY_BYTES]();
+    this.#replayBytes = this[REPLAY_COST_BYTES]();
     this.#memory.objects.release();
     this.#memory = memoryTables(this.#cache);
     this.#data = this.#dataIn(this.#memory);
-    this.#answers = new Answers();
+    this.#answers = new StoredAnswers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
     this.#givenUp = new GivenUpEffects();
@@ -817,7 +830,7 @@ export abstract class ShardMachine {
    * Hashes the state as it is at the time of the call, by adding the hashes of all parts. Calls `nextStep` from time to
    * time while hashing, so that other work can run.
    */
-  async [HASH_IN_STEPS](nextStep: NextStep): Promise<string> {
+  async [HASH_IN_STEPS](nextStep: StepScheduler): Promise<string> {
     const { objects, rows } = this.#data.tables;
     const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
     const tableHashes = await Promise.all([objects.hash(nextStep), rows.hash(nextStep)]);
@@ -831,15 +844,15 @@ export abstract class ShardMachine {
     const add = async <T>(items: readonly T[], hash: (item: T) => number): Promise<void> => {
       for (const item of items) {
         sum = (sum + hash(item)) | 0;
-        if (bytes < PIECE_BYTES) continue;
+        if (bytes < SNAPSHOT_PIECE_BYTES) continue;
         await nextStep();
         bytes = 0;
       }
     };
-    sum = (hashOf(writeHead, view) + tableHashes[0] + tableHashes[1]) | 0;
+    sum = (hashOf(writeSnapshotHead, view) + tableHashes[0] + tableHashes[1]) | 0;
     await add(view.tasks, (task) => hashOf(writeTask, task));
-    await add(view.sent, (message) => hashOf(writeSent, message));
-    await add(view.givenUp, (effect) => hashOf(writeGivenUp, effect));
+    await add(view.sent, (message) => hashOf(writeSentMessage, message));
+    await add(view.givenUp, (effect) => hashOf(writeGivenUpEffect, effect));
     return `${view.objects.length}:${hex32(sum)}`;
   }
 }
@@ -847,7 +860,7 @@ export abstract class ShardMachine {
 /** The state machine of an object shard that keeps its tables in memory. */
 export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
   /** @internal */
-  readonly partialUpdate: PartialUpdate = {
+  readonly partialUpdate: PartialBatchUpdater = {
     replaces: this.update,
     apply: (entries, isOverBudget) => this.applyEntries(entries, isOverBudget),
   };
@@ -905,6 +918,6 @@ function readState(
   return state;
 }
 
-function sizeOf(table: Tables[keyof Tables]): { readonly length: number } {
+function sizeOf(table: ShardTables[keyof ShardTables]): { readonly length: number } {
   return { length: [...table.counts().values()].reduce((sum, count) => sum + count, 0) };
 }

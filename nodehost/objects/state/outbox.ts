@@ -6,16 +6,16 @@
  * ignores lower numbers.
  */
 
-import { readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import {
   type Envelope,
-  type ExtensionFields,
+  type FlatTaskFields,
   plainMessage,
   readEnvelope,
   readPlainMessage,
   TaskKind,
-  writeExtension,
+  writeTaskKindFields,
 } from "./task.js";
 import { taskSizeBytes } from "./task-store.js";
 
@@ -67,7 +67,7 @@ export class Outbox {
 function numbered(number: number, envelope: Envelope): SentMessage {
   const { kind, type, key, name, args, provenance } = envelope;
   if (kind === TaskKind.Message) return { kind, type, key, name, args, provenance, number };
-  const { incarnation, label, asker, completion }: ExtensionFields = envelope;
+  const { incarnation, label, asker, completion }: FlatTaskFields = envelope;
   return { kind, type, key, name, args, provenance, number, incarnation, label, asker, completion } as SentMessage;
 }
 
@@ -77,12 +77,12 @@ export function sentAtMs({ number }: SentMessage): number {
 }
 
 /** Writes a sent message as a snapshot frame. A `Messages` log entry encodes a plain message in the same way. */
-export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
-  return writeExtension(writeMessage(w.varint(message.number), message), message);
+export function writeSentMessage(w: ValueWriter, message: SentMessage): ValueWriter {
+  return writeTaskKindFields(writeObjectMessage(w.varint(message.number), message), message);
 }
 
 /** Reads a numbered plain message from a `Messages` log entry. */
-export function readSent(r: ValueReader): SentMessage {
+export function readSentPlainMessage(r: ValueReader): SentMessage {
   return numbered(r.varint(), readPlainMessage(r));
 }
 
@@ -93,6 +93,6 @@ export function readSentEnvelope(r: ValueReader): SentMessage {
 
 /** Reads a sent message from a snapshot frame. */
 export function readSentFrame(r: ValueReader): SentMessage {
-  const [number, message] = [r.varint(), readMessage(r)];
+  const [number, message] = [r.varint(), readObjectMessage(r)];
   return numbered(number, r.isAtEnd ? plainMessage(message) : readEnvelope(r, message));
 }

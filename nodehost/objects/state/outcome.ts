@@ -21,13 +21,13 @@
  * Each kind of entry includes the fields of the kinds before it: `Outcomes`, `BoundOutcomes`, `DataOutcomes`,
  * `TaskOutcomes`, `AlarmOutcomes`.
  */
-import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
+import { wrongArgumentsErrorFields } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import { EMPTY_LIST, pushOrCreate } from "../../../shared/lazy-list.js";
-import { writeMessage } from "../../../shared/objects/message.js";
+import { writeObjectMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
-import { type DataChanges, readData, writeData } from "./data-changes.js";
+import { type DataChanges, readDataChanges, writeDataChanges } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { type Envelope, isLegacyMessage, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
@@ -149,7 +149,7 @@ function kindFor({ calls, sent, alarmProvenance, data, taskChanges }: Outcome): 
 }
 
 /** Encodes outcomes as one log entry, of the simplest kind that can hold all of them. */
-export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
+export function encodeOutcomesEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   let kind: number = EntryKind.Outcomes;
   for (const outcome of outcomes) kind = Math.max(kind, kindFor(outcome));
   const hasTaskChanges = kind >= EntryKind.TaskOutcomes;
@@ -176,9 +176,9 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(tasks.length);
     for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
     w.varint(sent.length);
-    for (const message of sent) (hasTaskChanges ? writeEnvelope : writeMessage)(w, message);
+    for (const message of sent) (hasTaskChanges ? writeEnvelope : writeObjectMessage)(w, message);
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
-    if (hasData) writeData(w, data);
+    if (hasData) writeDataChanges(w, data);
     if (hasTaskChanges) writeTaskChanges(w, taskChanges);
     if (outcome.alarmProvenance !== undefined) writeProvenance(w.u8(1), outcome.alarmProvenance);
     else if (kind === EntryKind.AlarmOutcomes) w.u8(0);
@@ -188,7 +188,7 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
 }
 
 /** Reads an entry from the log, one outcome after the other. The methods throw MalformedError. */
-export class EntryReader {
+export class OutcomesEntryReader {
   readonly #reader: ValueReader;
   readonly #index: number;
   readonly #hasData: boolean;
@@ -229,7 +229,7 @@ export class EntryReader {
     const sent = r.list(this.#hasTaskChanges ? readEnvelope : readPlainMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
-    const data = this.#hasData ? readData(r) : undefined;
+    const data = this.#hasData ? readDataChanges(r) : undefined;
     const taskChanges = this.#hasTaskChanges ? r.list(readTaskChange) : undefined;
     const alarmProvenance = this.#hasAlarmProvenance && r.u8() === 1 ? readProvenance(r) : undefined;
     const stateChange = r.u8();
@@ -285,11 +285,11 @@ export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
 }
 
 /** Turns an answer into the result of its call. */
-export function resultOf({ kind, code, value }: Answer, index: number): ObjectAnswer | OpError {
+export function callResultOfAnswer({ kind, code, value }: Answer, index: number): ObjectAnswer | OpError {
   if (kind === AnswerKind.Returned) return { value, index };
   if (kind === AnswerKind.Refused) return { value, refusal: code, index };
   if (kind === AnswerKind.Failed) return new OpError("DL_ERR_COMMAND_FAILED", code);
-  return new OpError("DL_ERR_INVALID_ARGUMENT", code, { fields: fieldsOfWrongArguments(code) });
+  return new OpError("DL_ERR_INVALID_ARGUMENT", code, { fields: wrongArgumentsErrorFields(code) });
 }
 
 /** Ties an answer to its caller and its call. */

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as valueModule from "../../../shared/objects/value.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { oldBuild, PEERS } from "../../../test/compat/old-build.js";
 import { Command } from "../../../test/kit/drafts/program.js";
 import { fc } from "../../../test/kit/fast-check.js";
@@ -21,7 +21,9 @@ const CURRENT = { ...draftModule, ...valueModule };
 async function codecOf(release: string): Promise<typeof CURRENT> {
   const { home } = await oldBuild(release);
   const load = (path: string) => import(pathToFileURL(join(home, "dist", path)).href);
-  return { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
+  const old = { ...(await load("nodehost/objects/state/draft.js")), ...(await load("shared/objects/value.js")) };
+  // Releases up to 0.8 export the exact encoding as `EXACT`.
+  return { EXACT_ENCODING: old.EXACT, ...old };
 }
 
 const codecs = [CURRENT, ...(await Promise.all(PEERS.map(({ release }) => codecOf(release))))];
@@ -29,12 +31,12 @@ const codecs = [CURRENT, ...(await Promise.all(PEERS.map(({ release }) => codecO
 function changesOf(state: valueModule.StateContainer, command: (state: Record<string, unknown>) => void): Uint8Array {
   const draft = new Draft(state, true);
   command(Object(draft.state));
-  return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL) ?? Uint8Array.of(0);
+  return draft.changes(new ValueWriter(), "state", FEATURE_LEVEL_MAX) ?? Uint8Array.of(0);
 }
 
 /** Returns true if the changes could be patched. */
 function compare(codec: typeof CURRENT, state: valueModule.StateContainer, commands: readonly Uint8Array[]): boolean {
-  const encode = (tree: unknown) => latin1Of(codec.encodeWith(tree, "state", codec.EXACT));
+  const encode = (tree: unknown) => latin1Of(codec.encodeWith(tree, "state", codec.EXACT_ENCODING));
   const bytes = Buffer.concat(commands);
   const reader = new ValueReader(bytes);
   const patched = patchState(encode(state), reader, bytes.length);
@@ -85,7 +87,7 @@ test("holes, dictionaries, and keys in an order that no plain object has", () =>
 
 test("arbitrary bytes are patched only if decoding accepts them too", () => {
   const state = { a: [1, { b: 2 }], c: "text", d: new Map([[1, 2]]) };
-  const encode = (tree: unknown) => latin1Of(CURRENT.encodeWith(tree, "state", CURRENT.EXACT));
+  const encode = (tree: unknown) => latin1Of(CURRENT.encodeWith(tree, "state", CURRENT.EXACT_ENCODING));
   const outcomeOf = (run: () => unknown): unknown => {
     try {
       return run();

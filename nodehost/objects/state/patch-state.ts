@@ -6,7 +6,7 @@
  * Invariant: the result equals the encoding of what `readChanges` returns, byte for byte. Each replica chooses between
  * patching and `readChanges` by the content of its own cache, so any difference would make replicas diverge.
  */
-import { EXACT, encodeWith, Tag, ValueReader } from "../../../shared/objects/value.js";
+import { EXACT_ENCODING, encodeWith, ValueReader, ValueTag } from "../../../shared/objects/value.js";
 import { latin1Of } from "../table/port.js";
 import { Op } from "./draft.js";
 
@@ -52,8 +52,8 @@ class Patch {
   #patchContainer(): boolean {
     const [old, changes] = [this.#old, this.#changes];
     const tag = old.u8();
-    const hasKeys = tag === Tag.Object || tag === Tag.Dictionary;
-    if (!hasKeys && tag !== Tag.Array) return false;
+    const hasKeys = tag === ValueTag.Object || tag === ValueTag.Dictionary;
+    if (!hasKeys && tag !== ValueTag.Array) return false;
     const count = old.varint();
     let next = 0;
     for (let op = changes.u8(); op !== Op.End; op = changes.u8()) {
@@ -77,7 +77,7 @@ class Patch {
       // Decode and encode the value instead of copying its bytes, because a `Proxy` within the value may have listed
       // integer keys in another order than a decoded object has. The result must match, byte for byte, that of a
       // replica which decodes the state.
-      const value = encodeWith(this.#changes.value(), "state", EXACT);
+      const value = encodeWith(this.#changes.value(), "state", EXACT_ENCODING);
       this.#result += this.#encoded.slice(this.#copied, start) + latin1Of(value);
       this.#copied = this.#old.offset;
     }
@@ -92,7 +92,7 @@ class Patch {
   }
 
   #skipValue(): void {
-    if (this.#encoded.charCodeAt(this.#old.offset) === Tag.Hole) this.#old.u8();
+    if (this.#encoded.charCodeAt(this.#old.offset) === ValueTag.Hole) this.#old.u8();
     else this.#old.skipValue();
   }
 }

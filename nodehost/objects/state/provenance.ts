@@ -42,6 +42,6 @@ export function readProvenance(r: ValueReader): Provenance {
 }
 
 /** Writes a task's kind, followed by its provenance if it has one. */
-export function writeKind(w: ValueWriter, kind: number, provenance: Provenance | undefined): ValueWriter {
+export function writeKindAndProvenance(w: ValueWriter, kind: number, provenance: Provenance | undefined): ValueWriter {
   return provenance === undefined ? w.u8(kind) : writeProvenance(w.u8(kind | HAS_PROVENANCE), provenance);
 }

@@ -26,19 +26,19 @@
 import {
   advanceAppendCounter,
   decodeIndexValue,
-  encodeNumber,
+  encodeSortableNumber,
   type IndexValue,
   intersectRanges,
   type KeyRange,
-  prefixRange,
+  prependPrefixToRange,
   rangeWithPrefix,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { ObjectTable } from "../table/object-table.js";
 import type { Table } from "../table/port.js";
 import { RowTable } from "../table/row-table.js";
-import type { SlotCache } from "../table/slot-cache.js";
-import { CHANGES, type ChangeLog } from "./change-log.js";
+import type { TableCache } from "../table/slot-cache.js";
+import { CHANGE_LOG_PREFIX, type ChangeLog } from "./change-log.js";
 import {
   type CollectionChange,
   type DataChanges,
@@ -53,15 +53,15 @@ import { IndexSets, indexKeyPrefix, type StoredIndex } from "./index-sets.js";
 import {
   baseVersionOf,
   bytesOfRow,
-  type CollectionHead,
+  type CollectionMetadata,
   createObjectCodec,
   latin1Of,
-  type ObjectRefs,
+  type ObjectRowRefs,
   ROW_CODEC,
   StoredObject,
-  withVersion,
+  withRowVersion,
 } from "./stored-object.js";
-import { TIMERS, TimerRows } from "./timer-rows.js";
+import { TIMER_ROW_PREFIX, TimerRows } from "./timer-rows.js";
 import { VersionCounts } from "./version-counts.js";
 
 /**
@@ -82,18 +82,18 @@ const VALUES: KeyRange = { from: rangeWithPrefix(INDEX_FAILURE_MARKER).to };
  * The two tables of a shard: the table of objects and the table of rows. The rows hold collections, index entries,
  * timers and more.
  */
-export interface Tables {
+export interface ShardTables {
   readonly objects: Table<StoredObject>;
   readonly rows: Table<string>;
 }
 
 /** The tables of a shard that keeps its objects and rows in memory. */
-export interface MemoryTables extends Tables {
+export interface MemoryTables extends ShardTables {
   readonly objects: ObjectTable<StoredObject>;
   readonly rows: RowTable;
 }
 
-export function memoryTables(cache: SlotCache): MemoryTables {
+export function memoryTables(cache: TableCache): MemoryTables {
   return { objects: new ObjectTable(createObjectCodec(), cache), rows: new RowTable(ROW_CODEC) };
 }
 
@@ -114,7 +114,7 @@ export interface LegacyIndexState extends IndexDeclaration {
 }
 
 /** Identifies and counts the rows that are stored under one collection id. */
-type Rows = Pick<CollectionHead, "id" | "size" | "last">;
+type Rows = Pick<CollectionMetadata, "id" | "size" | "last">;
 
 /**
  * The rows that an import has uploaded for one collection, before it writes the collection's object. `parts` counts the
@@ -146,7 +146,7 @@ export interface DataListener {
  * The objects, collections and indexes of a shard, stored in its two tables. The top of this file describes the layout.
  */
 export class ShardData {
-  readonly tables: Tables;
+  readonly tables: ShardTables;
   readonly timers: TimerRows;
   readonly imports: ImportRows;
   readonly indexSets: IndexSets;
@@ -162,7 +162,7 @@ export class ShardData {
    */
   #keepsVersions: boolean;
 
-  constructor(tables: Tables, listener: DataListener, keepsVersions = false) {
+  constructor(tables: ShardTables, listener: DataListener, keepsVersions = false) {
     this.#keepsVersions = keepsVersions;
     this.tables = tables;
     this.#objects = tables.objects;
@@ -227,11 +227,11 @@ export class ShardData {
   }
 
   row(id: number, key: string): string | undefined {
-    return this.#rows.get("rows", encodeNumber(id) + key);
+    return this.#rows.get("rows", encodeSortableNumber(id) + key);
   }
 
   rowKeys(id: number, range: KeyRange, limit: number): string[] {
-    return this.#keysUnder("rows", encodeNumber(id), range, limit);
+    return this.#keysUnder("rows", encodeSortableNumber(id), range, limit);
   }
 
   /** Returns the entries of an index within a range. Each is an encoded index value followed by an object's key. */
@@ -376,7 +376,7 @@ export class ShardData {
 
   /** After a change log was turned off, marks its segments as garbage, for later sweeps to remove. */
   discardChanges({ keyStart }: ChangeLog): void {
-    this.#addGarbage(CHANGES, keyStart);
+    this.#addGarbage(CHANGE_LOG_PREFIX, keyStart);
   }
 
   #setEntries(stored: StoredObject, entries: readonly string[]): void {
@@ -386,7 +386,7 @@ export class ShardData {
       this.#objects.set(stored.type, stored.key, new StoredObject(stored, stored.content, refs));
   }
 
-  #changed(old: CollectionHead | undefined, change: CollectionChange, index: number): CollectionHead {
+  #changed(old: CollectionMetadata | undefined, change: CollectionChange, index: number): CollectionMetadata {
     const { name, isCleared, staged, rows } = change;
     const taken = staged && this.staged(staged.id);
     if (staged !== undefined) this.#rows.delete("staged", staged.id);
@@ -397,7 +397,7 @@ export class ShardData {
   }
 
   #written({ id, size: before, last: lastBefore }: Rows, changes: readonly RowChange[]): Rows {
-    const start = encodeNumber(id);
+    const start = encodeSortableNumber(id);
     let size = before;
     let last = lastBefore;
     for (const [key, value] of changes) {
@@ -411,19 +411,21 @@ export class ShardData {
   }
 
   #discard({ id, size }: Rows): void {
-    if (size <= ROWS_REMOVED_INLINE) this.#removeRows("rows", encodeNumber(id), size);
-    else this.#addGarbage("rows", encodeNumber(id));
+    if (size <= ROWS_REMOVED_INLINE) this.#removeRows("rows", encodeSortableNumber(id), size);
+    else this.#addGarbage("rows", encodeSortableNumber(id));
   }
 
   #end(incarnation: number): void {
     if (incarnation === 0) return;
-    const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_INLINE) === ROWS_REMOVED_INLINE;
-    if (isLarge) this.#addGarbage(TIMERS, encodeNumber(incarnation));
+    const isLarge =
+      this.#removeRows(TIMER_ROW_PREFIX, encodeSortableNumber(incarnation), ROWS_REMOVED_INLINE) ===
+      ROWS_REMOVED_INLINE;
+    if (isLarge) this.#addGarbage(TIMER_ROW_PREFIX, encodeSortableNumber(incarnation));
     this.imports.deleteAsks(incarnation);
     this.#listener.onEnded(incarnation);
   }
 
-  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS | typeof CHANGES, start: string): void {
+  #addGarbage(prefix: "rows" | "entries" | typeof TIMER_ROW_PREFIX | typeof CHANGE_LOG_PREFIX, start: string): void {
     this.#rows.set("garbage", start, prefix);
     this.#listener.onMaintenanceDue();
   }
@@ -432,7 +434,7 @@ export class ShardData {
   #removeRows(prefix: string, start: string, limit: number): number {
     const keys = this.#rows.keys(prefix, rangeWithPrefix(start), limit);
     for (const key of keys) {
-      if (prefix === TIMERS) this.timers.deleteRow(key);
+      if (prefix === TIMER_ROW_PREFIX) this.timers.deleteRow(key);
       else this.#rows.delete(prefix, key);
     }
     return keys.length;
@@ -451,7 +453,7 @@ export class ShardData {
     const old = this.#indexes.get(type);
     if (!supersedesIndexes(declaration, old)) return;
     const { version, names } = declaration;
-    if (old !== undefined) this.#addGarbage("entries", encodeNumber(old.id));
+    if (old !== undefined) this.#addGarbage("entries", encodeSortableNumber(old.id));
     if (names.length === 0) {
       this.#indexes.delete(type);
       this.#rows.delete("indexes", type);
@@ -475,7 +477,7 @@ export class ShardData {
   }
 
   #keysUnder(prefix: string, start: string, range: KeyRange, limit: number): string[] {
-    return this.#rows.keys(prefix, prefixRange(start, range), limit).map((key) => key.slice(start.length));
+    return this.#rows.keys(prefix, prependPrefixToRange(start, range), limit).map((key) => key.slice(start.length));
   }
 
   #read<Value>(prefix: string, key: string): Value | undefined {
@@ -496,15 +498,15 @@ export function supersedesIndexes({ version, names }: IndexDeclaration, old: Ind
 }
 
 function withProvenance(change: CollectionChange, version: number): CollectionChange {
-  return { ...change, rows: change.rows.map(([key, value]) => [key, value && withVersion(value, version)]) };
+  return { ...change, rows: change.rows.map(([key, value]) => [key, value && withRowVersion(value, version)]) };
 }
 
 function refsOf(
-  collections: readonly CollectionHead[],
+  collections: readonly CollectionMetadata[],
   entries: readonly string[],
   incarnation: number,
   baseVersion: number,
-): ObjectRefs | undefined {
+): ObjectRowRefs | undefined {
   return collections.length + entries.length + incarnation === 0
     ? undefined
     : { collections, entries, incarnation, baseVersion };

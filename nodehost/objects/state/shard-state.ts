@@ -15,7 +15,7 @@
  * shard 0's number ends the pause. The phases of a frozen shard are in split.ts.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
-import { rewindEntry } from "./entry.js";
+import { rewindReceivedNumberEntry } from "./entry.js";
 import type { SnapshotHead } from "./snapshot.js";
 import { SplitPhase } from "./split.js";
 
@@ -47,5 +47,5 @@ export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean 
 
 /** Builds the log entry that ends the pause of a restored shard. */
 export function resumeEntry(): Uint8Array {
-  return rewindEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
+  return rewindReceivedNumberEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
 }

@@ -23,22 +23,22 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
-import type { SlotCache } from "../table/slot-cache.js";
-import { type ClientView, writeClient } from "./answers.js";
+import type { TableCache } from "../table/slot-cache.js";
+import { type ClientAnswersView, writeClientAnswers } from "./answers.js";
 import { type ChangeLogHead, readChangeLogHead, writeChangeLogHead } from "./change-log.js";
 import {
-  type Announcements,
-  FIRST_LEVEL,
+  INITIAL_FEATURE_LEVEL,
   LEVEL_3,
   readAnnouncements,
   readVersions,
-  type Versions,
+  type TypeVersions,
+  type VersionAnnouncements,
   writeAnnouncements,
   writeVersions,
 } from "./entry.js";
-import { type GivenUpEffect, writeGivenUp } from "./given-up.js";
-import { type BackupHolds, readHold, writeHold } from "./holds.js";
-import { type SentMessage, writeSent } from "./outbox.js";
+import { type GivenUpEffect, writeGivenUpEffect } from "./given-up.js";
+import { type BackupHolds, readBackupHold, writeBackupHold } from "./holds.js";
+import { type SentMessage, writeSentMessage } from "./outbox.js";
 import { NEVER_SPLIT, readSplit, type SplitState, writeSplit } from "./split.js";
 import { type Task, writeTask } from "./task-store.js";
 
@@ -46,12 +46,12 @@ const HEAD_BYTES = 4;
 /**
  * The size of one piece of a snapshot. This many bytes of small objects take less than a millisecond to write or read.
  */
-export const PIECE_BYTES = 16 * 1024;
+export const SNAPSHOT_PIECE_BYTES = 16 * 1024;
 
 /** The parts after the head, in their order. */
-export const SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
+export const SNAPSHOT_SECTIONS = ["objects", "answers", "tasks", "sent", "rows", "givenUp"] as const;
 /** The name of one part of a snapshot. */
-export type Section = (typeof SECTIONS)[number];
+export type SnapshotSection = (typeof SNAPSHOT_SECTIONS)[number];
 /**
  * If the number of frames in a section is not known yet, the snapshot's head gives this value instead. An empty frame
  * ends such a section.
@@ -69,8 +69,8 @@ export interface SnapshotHead {
   /** For each sending shard, the number of the last message that was accepted from it. */
   readonly received: ReadonlyMap<number, number>;
   /** For each object type, the highest version that has written a state. */
-  readonly written: Versions;
-  readonly announced: Announcements;
+  readonly written: TypeVersions;
+  readonly announced: VersionAnnouncements;
   readonly level: number;
   readonly holds: BackupHolds;
   readonly suspects: ReadonlyMap<number, number>;
@@ -82,7 +82,7 @@ export interface SnapshotHead {
 export interface SnapshotStateView extends SnapshotHead {
   readonly objects: TableView;
   readonly rows: TableView;
-  readonly answers: readonly ClientView[];
+  readonly answers: readonly ClientAnswersView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
   readonly givenUp: readonly GivenUpEffect[];
@@ -94,7 +94,7 @@ export type InMemoryState = Omit<SnapshotStateView, "objects" | "rows">;
 /** The options of an object shard's state machine. */
 export interface MachineOptions {
   /** The cache of decoded objects, which the state machines of an app share. Default: an unshared cache. */
-  readonly cache?: SlotCache;
+  readonly cache?: TableCache;
 }
 
 /**
@@ -113,50 +113,54 @@ export async function writeSnapshot(view: SnapshotStateView, sink: SnapshotSink,
       const start = w.beginFrame();
       write(w, item);
       w.endFrame(start);
-      if (w.length >= PIECE_BYTES) await flush();
+      if (w.length >= SNAPSHOT_PIECE_BYTES) await flush();
     }
   };
-  await frames([view], writeHead);
+  await frames([view], writeSnapshotHead);
   await frames(view.objects, (to, { prefix, key, value }) => to.text(prefix).text(key).raw(value));
-  await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
+  await frames(view.answers, (to, client) => writeClientAnswers(to, client, snapshotFormatVersionOf(view)));
   await frames(view.tasks, writeTask);
-  await frames(view.sent, writeSent);
+  await frames(view.sent, writeSentMessage);
   await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(value));
-  await frames(view.givenUp, writeGivenUp);
+  await frames(view.givenUp, writeGivenUpEffect);
   await flush();
 }
 
 /** The head, with the number of frames in each of the other parts. */
-export type HeadView = SnapshotHead & Readonly<Record<Section, { readonly length: number }>>;
+export type SnapshotHeadWithCounts = SnapshotHead & Readonly<Record<SnapshotSection, { readonly length: number }>>;
 
 /** Returns the snapshot format version with which this state is written. */
-export function versionOf({ level, rows, givenUp, split, changeLog }: HeadView): number {
+export function snapshotFormatVersionOf({ level, rows, givenUp, split, changeLog }: SnapshotHeadWithCounts): number {
   if (changeLog !== undefined) return 6;
   if (split.splitId > 0) return 5;
   if (givenUp.length > 0) return 4;
   return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
 
-export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
-  w.u8(versionOf(view)).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
+export function writeSnapshotHead(w: ValueWriter, view: SnapshotHeadWithCounts): ValueWriter {
+  w.u8(snapshotFormatVersionOf(view))
+    .varint(view.index)
+    .varint(view.timeMs)
+    .varint(view.lastTaskId)
+    .varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
   writeAnnouncements(writeVersions(w, view.written), view.announced);
-  if (versionOf(view) > 1) {
+  if (snapshotFormatVersionOf(view) > 1) {
     w.varint(view.level).varint(view.holds.length);
-    for (const hold of view.holds) writeHold(w, hold);
+    for (const hold of view.holds) writeBackupHold(w, hold);
     w.varint(view.suspects.size);
     for (const [taskId, processId] of view.suspects) w.varint(taskId).varint(processId);
   }
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
-  if (versionOf(view) > 2) w.varint(view.rows.length);
-  if (versionOf(view) > 3) w.varint(view.givenUp.length);
+  if (snapshotFormatVersionOf(view) > 2) w.varint(view.rows.length);
+  if (snapshotFormatVersionOf(view) > 3) w.varint(view.givenUp.length);
   if (view.changeLog !== undefined) writeChangeLogHead(w, view.changeLog);
   return view.split.splitId > 0 ? writeSplit(w, view.split) : w;
 }
 
 /** Reads a snapshot's header, including the number of frames in each section. */
-export function readHead(r: ValueReader): HeadView {
+export function readSnapshotHead(r: ValueReader): SnapshotHeadWithCounts {
   const version = r.u8();
   if (version < 1 || version > 6) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
@@ -167,8 +171,8 @@ export function readHead(r: ValueReader): HeadView {
     received: new Map(r.items(() => [r.varint(), r.varint()])),
     written: readVersions(r),
     announced: readAnnouncements(r),
-    level: version > 1 ? r.varint() : FIRST_LEVEL,
-    holds: version > 1 ? r.items(readHold) : [],
+    level: version > 1 ? r.varint() : INITIAL_FEATURE_LEVEL,
+    holds: version > 1 ? r.items(readBackupHold) : [],
     suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
     objects: { length: r.varint() },
     answers: { length: r.varint() },
@@ -222,7 +226,7 @@ export async function readSnapshot(
       read(r, version, content);
       r.end();
     };
-  const readers: Record<Section, ReadFrame> = {
+  const readers: Record<SnapshotSection, ReadFrame> = {
     objects: "objectFrame" in parts ? parts.objectFrame : framed(parts.object),
     answers: framed(parts.client),
     tasks: framed(parts.task),
@@ -230,9 +234,9 @@ export async function readSnapshot(
     rows: framed(parts.row),
     givenUp: framed(parts.givenUp),
   };
-  const frames = new SnapshotFrames({
+  const frames = new SnapshotFrameParser({
     onHead: (head) => {
-      version = versionOf(head);
+      version = snapshotFormatVersionOf(head);
     },
     onFrame: (section, bytes, start, end) => readers[section](bytes, start, end),
   });
@@ -243,25 +247,25 @@ export async function readSnapshot(
   return frames.end();
 }
 
-/** Receives the head and the frames that `SnapshotFrames` parses from a snapshot. */
+/** Receives the head and the frames that `SnapshotFrameParser` parses from a snapshot. */
 export interface FrameListener {
-  onHead(head: HeadView): void;
+  onHead(head: SnapshotHeadWithCounts): void;
   /**
    * Called for each frame. The frame's content, without the length prefix, lies in `bytes` from `start` to `end`.
    * `bytes` contains several frames, and stays valid after the call.
    */
-  onFrame(section: Section, bytes: Buffer, start: number, end: number): void;
+  onFrame(section: SnapshotSection, bytes: Buffer, start: number, end: number): void;
 }
 
 /**
  * Cuts the bytes of a snapshot into frames, and tracks the section to which each frame belongs. The methods throw
  * MalformedError.
  */
-export class SnapshotFrames {
+export class SnapshotFrameParser {
   readonly #listener: FrameListener;
-  #head: HeadView | undefined;
+  #head: SnapshotHeadWithCounts | undefined;
   /** The sections that have not been read completely. */
-  #open: { readonly section: Section; readonly isCounted: boolean; left: number }[] = [];
+  #open: { readonly section: SnapshotSection; readonly isCounted: boolean; left: number }[] = [];
   #pieces: Uint8Array[] = [];
   #have = 0;
   #need = HEAD_BYTES;
@@ -290,7 +294,7 @@ export class SnapshotFrames {
     this.#have = bytes.length - at;
   }
 
-  end(): HeadView {
+  end(): SnapshotHeadWithCounts {
     if (this.#have > 0) throw new MalformedError("a snapshot of objects ends within a frame");
     if (this.#head !== undefined && this.#open.length === 0) return this.#head;
     throw new MalformedError("a snapshot of objects is not complete");
@@ -309,10 +313,10 @@ export class SnapshotFrames {
   }
 
   #readHead(r: ValueReader): void {
-    const head = readHead(r);
+    const head = readSnapshotHead(r);
     r.end();
     this.#head = head;
-    this.#open = SECTIONS.filter((section) => head[section].length > 0).map((section) => {
+    this.#open = SNAPSHOT_SECTIONS.filter((section) => head[section].length > 0).map((section) => {
       const left = head[section].length;
       return { section, left, isCounted: left !== UNKNOWN_FRAME_COUNT.length };
     });

@@ -14,13 +14,20 @@
  * change. The split id never goes back, so a request that arrives late changes nothing. A retired shard stays retired.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { slotOf } from "../../../shared/codec/slots.js";
-import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
+import { OUTCOMES_PER_ENTRY_MAX } from "../../../shared/objects/operations.js";
 import { areValidChildShards, type ChildShard, type RetireStepRequest } from "../../../shared/objects/split.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type Announcements, beginEntry, EntryKind, LEVEL_4, readAnnouncements, writeAnnouncements } from "./entry.js";
+import {
+  beginEntry,
+  EntryKind,
+  LEVEL_4,
+  readAnnouncements,
+  type VersionAnnouncements,
+  writeAnnouncements,
+} from "./entry.js";
 
 /** The phases of a split. In all phases but `Open`, the shard is frozen. The numbers are stored, so must not change. */
 export const SplitPhase = {
@@ -54,7 +61,7 @@ export interface SplitState {
    * The type versions that the replicas had announced at the sealed index. This is a copy, because the live
    * announcements, which choose the runner, keep changing.
    */
-  readonly announced: Announcements;
+  readonly announced: VersionAnnouncements;
   /**
    * The shard's feature level at `sealedIndex`, valid while the shard is sealed. It is stored separately, because the
    * current level may rise while the shard's hosts create the children.
@@ -74,7 +81,7 @@ export const NEVER_SPLIT: SplitState = {
 };
 
 /** The result of an entry that a shard has refused because it is frozen for a split. The entry has changed nothing. */
-export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_MAX + 2 };
+export const FROZEN_SHARD_RESULT: Result = { value: OUTCOMES_PER_ENTRY_MAX + 2 };
 
 /**
  * The child of a split inherits records that name replicas of its parent: claims (which replica runs an effect) and
@@ -105,7 +112,7 @@ export function acceptsMessagesFrom({ phase, shardId }: SplitState, from: ShardI
 /**
  * Returns the split state after a freeze, thaw or retire entry. Returns `split` itself if the entry changes nothing.
  */
-export function afterSplitStep(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
+export function applySplitEntry(split: SplitState, kind: number, r: ValueReader, isPaused: boolean): SplitState {
   const splitId = r.varint();
   const shardId = kind === EntryKind.Freeze ? r.varint() : 0;
   const children = kind === EntryKind.Retire ? readChildren(r) : [];
@@ -134,8 +141,8 @@ export function isRetired({ split }: { readonly split: SplitState }): boolean {
 }
 
 /** For a retired shard, returns the child that now owns this key. */
-export function childOf({ children }: SplitState, key: string): ShardId {
-  const slot = slotOf(key);
+export function childShardForKey({ children }: SplitState, key: string): ShardId {
+  const slot = hashKeyToSlot(key);
   return (children.findLast(({ firstSlot }) => firstSlot <= slot) ?? children[0])?.shardId ?? 0;
 }
 
@@ -153,17 +160,17 @@ export function isInheritedReplicaId(runner: number): boolean {
 }
 
 /** Builds the log entry that freezes a shard for a split, so that its calls wait. */
-export function freezeEntry(splitId: number, shardId: ShardId): Uint8Array {
+export function encodeFreezeEntry(splitId: number, shardId: ShardId): Uint8Array {
   return beginEntry(EntryKind.Freeze).varint(splitId).varint(shardId).finish();
 }
 
 /** Builds the log entry that lets a frozen shard serve calls. */
-export function thawEntry(splitId: number): Uint8Array {
+export function encodeThawEntry(splitId: number): Uint8Array {
   return beginEntry(EntryKind.Thaw).varint(splitId).finish();
 }
 
 /** Builds the log entry that retires the parent of a split, and hands its objects to the children. */
-export function retireEntry({ splitId, children }: RetireStepRequest): Uint8Array {
+export function encodeRetireEntry({ splitId, children }: RetireStepRequest): Uint8Array {
   return writeChildren(beginEntry(EntryKind.Retire).varint(splitId), children).finish();
 }
 

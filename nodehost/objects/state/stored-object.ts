@@ -16,7 +16,7 @@ import {
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
-import { memoryOf } from "../table/heap-size.js";
+import { estimateMemoryUse } from "../table/heap-size.js";
 import type { ObjectCodec } from "../table/object-table.js";
 import { type Entry, latin1Of, type ValueCodec } from "../table/port.js";
 
@@ -49,10 +49,10 @@ export class StoredObject {
    * References to the object's collections, index entries and incarnation. Undefined if the object has none of these,
    * which is always the case below feature level 3.
    */
-  readonly refs: ObjectRefs | undefined;
+  readonly refs: ObjectRowRefs | undefined;
   hash: number | undefined;
 
-  constructor(head: Head, content: StateContainer | string, refs?: ObjectRefs) {
+  constructor(head: Head, content: StateContainer | string, refs?: ObjectRowRefs) {
     this.type = head.type;
     this.key = head.key;
     this.content = content;
@@ -73,8 +73,8 @@ function readerOf(encoded: string): ValueReader {
 }
 
 /** References to the rows of an object, so that a replica can remove them without the application. */
-export interface ObjectRefs {
-  readonly collections: readonly CollectionHead[];
+export interface ObjectRowRefs {
+  readonly collections: readonly CollectionMetadata[];
   /** The keys of the object's index entries. The object's own key, which ends each of these keys, is left out. */
   readonly entries: readonly string[];
   /**
@@ -90,7 +90,7 @@ export interface ObjectRefs {
 }
 
 /** What an object stores about one of its collections. The rows themselves are in the table of rows. */
-export interface CollectionHead {
+export interface CollectionMetadata {
   readonly name: string;
   /** The keys of the collection's rows begin with this id. `clear` assigns a new id. */
   readonly id: number;
@@ -113,7 +113,7 @@ export function baseVersionOf(stored: StoredObject): number {
   return stored.refs?.baseVersion || stored.version;
 }
 
-export function collectionOf(stored: StoredObject | undefined, name: string): CollectionHead | undefined {
+export function collectionOf(stored: StoredObject | undefined, name: string): CollectionMetadata | undefined {
   return stored?.refs?.collections.find((head) => head.name === name);
 }
 
@@ -176,7 +176,7 @@ export function encodedObjectReader(): (bytes: Uint8Array, start: number, end: n
     if (refsBytes < 0) throw new MalformedError("an object in a snapshot is longer than its frame");
     if (refsBytes > 0) {
       const refs = new ValueReader(bytes.subarray(r.offset, end));
-      readRefs(refs);
+      readObjectRowRefs(refs);
       refs.end();
     }
     const value = new Uint8Array(buffer, byteOffset + bodyStart, end - bodyStart);
@@ -200,7 +200,7 @@ export function hashOfObject(content: Uint8Array): number {
 function readBody(r: ValueReader, type: string, key: string): StoredObject {
   const head = { type, key, revision: r.varint(), version: r.varint(), size: r.varint() };
   const content = head.size <= LAZY_BYTES_MAX ? readEncodedState(r) : readStateRoot(r);
-  return new StoredObject(head, content, r.isAtEnd ? undefined : readRefs(r));
+  return new StoredObject(head, content, r.isAtEnd ? undefined : readObjectRowRefs(r));
 }
 
 function readEncodedState(r: ValueReader): string {
@@ -209,13 +209,13 @@ function readEncodedState(r: ValueReader): string {
   return r.latin1Since(start);
 }
 
-/** Reads an object's `ObjectRefs`, which must be the rest of the input. */
-export function readRefs(r: ValueReader): ObjectRefs {
+/** Reads an object's `ObjectRowRefs`, which must be the rest of the input. */
+export function readObjectRowRefs(r: ValueReader): ObjectRowRefs {
   const [collections, entries] = [r.items(readHead), r.items(() => r.text())];
   return { collections, entries, incarnation: r.isAtEnd ? 0 : r.varint(), baseVersion: r.isAtEnd ? 0 : r.varint() };
 }
 
-function readHead(r: ValueReader): CollectionHead {
+function readHead(r: ValueReader): CollectionMetadata {
   return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
 }
 
@@ -239,7 +239,7 @@ export function createObjectCodec(): ObjectCodec<StoredObject> {
     // Destructuring `state` decodes it, which is intended. Otherwise the state would be decoded on its first use, and
     // the object would become larger than the cache has counted.
     memoryOf({ key, state, refs }) {
-      const { heapBytes, gapBytes, outsideBytes } = memoryOf([key, state, refs], names);
+      const { heapBytes, gapBytes, outsideBytes } = estimateMemoryUse([key, state, refs], names);
       return { heapBytes: STORED_BYTES + heapBytes, gapBytes, outsideBytes };
     },
   };
@@ -272,7 +272,7 @@ export function bytesOfRow(value: string): Uint8Array {
 const MARK = "\u00ff";
 
 /** Prefixes a row with the version that wrote it, unless the row already has a version. */
-export function withVersion(row: string, version: number): string {
+export function withRowVersion(row: string, version: number): string {
   return row.startsWith(MARK) ? row : `${MARK}${version} ${row}`;
 }
 

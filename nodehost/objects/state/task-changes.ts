@@ -14,12 +14,12 @@
  *            varint replica, whose attempt is requeued · u8 4: the effect is given up; failure (given-up.ts)
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { TIME_MAX_MS } from "../../../shared/objects/define.js";
+import { DATE_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
-import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
-import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
+import { HAS_PROVENANCE, type Provenance, readProvenance, writeKindAndProvenance } from "./provenance.js";
+import { ALARM_TASK_NAME, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** The stored kind of a change that cancels effects. It is the next free number after those of `TaskKind`. */
 const CANCEL_EFFECTS = 8;
@@ -37,7 +37,7 @@ export interface TaskChange {
 }
 
 /** Identifies one attempt of an effect, which a replica claims in the log before it runs the attempt. */
-export interface Claim {
+export interface AttemptClaim {
   readonly id: number;
   readonly attempt: number;
 }
@@ -46,7 +46,7 @@ export interface Claim {
  * Reports the end of an attempt. If none of the optional fields is set, the effect has ended and the application has no
  * handler for its result.
  */
-export interface Report extends Claim {
+export interface AttemptReport extends AttemptClaim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
   /**
@@ -62,7 +62,7 @@ export interface Report extends Claim {
  * A period of `ms` in which a host's event loop was blocked while it ran effect attempts. Up to the time `untilMs`, the
  * lease of effect attempts is made longer to allow for such a stall.
  */
-export interface Stall {
+export interface EventLoopStall {
   readonly ms: number;
   readonly untilMs: number;
 }
@@ -73,15 +73,17 @@ export interface Stall {
  */
 export interface AttemptBatch {
   readonly replicaId: number;
-  readonly claims: readonly Claim[];
-  readonly reports: readonly Report[];
-  readonly stall?: Stall | undefined;
+  readonly claims: readonly AttemptClaim[];
+  readonly reports: readonly AttemptReport[];
+  readonly stall?: EventLoopStall | undefined;
 }
 
 export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChange[] = []): void {
   w.varint(taskChanges.length);
   for (const { kind, label, dueMs, name, args, provenance } of taskChanges) {
-    writeKind(w, kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind, provenance).text(label);
+    writeKindAndProvenance(w, kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind, provenance).text(
+      label,
+    );
     w.varint(dueMs === null ? 0 : dueMs + 1);
     w.text(name).blob(args);
   }
@@ -94,7 +96,7 @@ export function readTaskChange(r: ValueReader): TaskChange {
   const [label, time, name] = [r.text(), r.varint(), r.text()];
   const kind = stored === CANCEL_EFFECTS && time === 0 ? TaskKind.Effect : stored;
   const isKnown = kind === TaskKind.Timer || kind === TaskKind.Expiry || kind === TaskKind.Effect;
-  if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
+  if (!isKnown || name === ALARM_TASK_NAME || time > DATE_MAX_MS + 1) {
     throw new MalformedError(`invalid change of a task: kind ${kind}, time ${time}`);
   }
   // For a timer, the stored time 0 means a cancellation. But a stored kind of Effect always starts an effect, even with
@@ -104,12 +106,12 @@ export function readTaskChange(r: ValueReader): TaskChange {
 }
 
 /** Builds a `Fire` log entry. Of the timers that are due at `timeMs`, the entry turns the earliest into tasks. */
-export function fireEntry(timeMs: number): Uint8Array {
+export function encodeFireTimersEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }
 
 /** Builds the log entry with a replica's claims and reports of effect attempts. */
-export function effectsEntry({ replicaId, claims, reports, stall }: AttemptBatch): Uint8Array {
+export function encodeEffectsEntry({ replicaId, claims, reports, stall }: AttemptBatch): Uint8Array {
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
@@ -132,7 +134,7 @@ export function readAttemptBatch(r: ValueReader): AttemptBatch {
   return { replicaId, claims, reports, stall: r.isAtEnd ? undefined : { ms: r.varint(), untilMs: r.varint() } };
 }
 
-function readReport(r: ValueReader): Report {
+function readReport(r: ValueReader): AttemptReport {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
   if (form === 3) return { id, attempt, requeuedBy: r.varint() };
   if (form === 4) return { id, attempt, givenUp: readFinalFailure(r) };

@@ -7,23 +7,23 @@
  */
 
 import { assertNever } from "../../../shared/assert.js";
-import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
 import type { Provenance } from "./provenance.js";
 import {
-  ALARM,
+  ALARM_TASK_NAME,
   type Effect,
   type Envelope,
-  type ExtensionFields,
   effectNameOfTask,
+  type FlatTaskFields,
   isEffectOrResult,
   type NewTask,
   plainMessage,
-  readExtension,
+  readTaskKindFields,
   TaskKind,
   taskDisplayName,
-  writeExtension,
+  writeTaskKindFields,
 } from "./task.js";
 
 interface Progress {
@@ -58,9 +58,9 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
  * The due time of a stopped task, which runs again only after an operator's retry or a change of the task's code. The
  * value is the highest time that a Date can hold.
  */
-export const NEVER_MS = 8.64e15;
+export const STOPPED_TASK_DUE_MS = 8.64e15;
 /** The special due time of a task that waits until a host has the type version that the task needs (run/gate.ts). */
-export const AWAITS_VERSION_MS = NEVER_MS - 2;
+export const AWAITS_VERSION_DUE_MS = STOPPED_TASK_DUE_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
 const MESSAGE_BYTES = 300;
@@ -169,7 +169,8 @@ export class TaskStore {
   /** Sets or replaces an object's alarm. `null` clears the alarm. */
   setAlarm(type: string, key: string, dueMs: number | null, provenance?: Provenance): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
-    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING, provenance }, dueMs);
+    if (dueMs !== null)
+      this.add({ kind: TaskKind.Alarm, type, key, name: ALARM_TASK_NAME, args: NOTHING, provenance }, dueMs);
   }
 
   timerOf(incarnation: number, label: string): Task | undefined {
@@ -312,13 +313,13 @@ export class TaskStore {
 
 /**
  * Builds a task object. Every task gets one of only two V8 hidden classes, which keeps the code that reads tasks fast.
- * A plain message with the name `ALARM` becomes an alarm, because both have the same encoding.
+ * A plain message with the name `ALARM_TASK_NAME` becomes an alarm, because both have the same encoding.
  */
 function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, provenance = given.provenance): Task {
   const { kind, type, key, name, args } = given;
   if (kind === TaskKind.Message || kind === TaskKind.Alarm) {
     return {
-      kind: name === ALARM ? TaskKind.Alarm : TaskKind.Message,
+      kind: name === ALARM_TASK_NAME ? TaskKind.Alarm : TaskKind.Message,
       type,
       key,
       name,
@@ -330,7 +331,7 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, proven
       error,
     };
   }
-  const { incarnation, label, asker, completion, attempts, runner, uncounted }: ExtensionFields = given;
+  const { incarnation, label, asker, completion, attempts, runner, uncounted }: FlatTaskFields = given;
   // biome-ignore format: one line for the fields of every task, and one for those of the extensions
   return {
     kind, type, key, name, args, provenance, id, dueMs, failures, error,
@@ -363,12 +364,12 @@ export function qualifiedEffectName(task: Pick<Message, "type" | "name">): strin
 
 /** True if the task is not retried automatically, because it has crashed a host (crash-guard.ts). */
 export function isStopped({ dueMs, failures }: Task): boolean {
-  return dueMs === NEVER_MS && failures > 0;
+  return dueMs === STOPPED_TASK_DUE_MS && failures > 0;
 }
 
 /** True if the task waits for a host with a newer version of its object type (run/gate.ts). */
 export function awaitsVersion({ dueMs, failures }: Task): boolean {
-  return dueMs === AWAITS_VERSION_MS && failures > 0;
+  return dueMs === AWAITS_VERSION_DUE_MS && failures > 0;
 }
 
 /** Identifies an object within its shard. */
@@ -385,7 +386,7 @@ export function qualifiedMethodName({ type, name }: Pick<Message, "type" | "name
  * The approximate size of a task, in memory and in a log entry. The formula must not change: it decides how many timers
  * one entry fires, and all replicas must apply an entry alike.
  */
-export function taskSizeBytes(task: Omit<ExtensionFields, "type" | "name">): number {
+export function taskSizeBytes(task: Omit<FlatTaskFields, "type" | "name">): number {
   const { key, args, label = "", asker, completion } = task;
   const chars = key.length + label.length + (asker?.key.length ?? 0);
   return MESSAGE_BYTES + 3 * chars + args.length + (completion?.value.length ?? 0);
@@ -396,13 +397,13 @@ export function readTaskResult(r: ValueReader): TaskResult {
 }
 
 export function writeTask(w: ValueWriter, task: Task): ValueWriter {
-  writeMessage(w, task).varint(task.id).varint(task.dueMs).varint(task.failures).text(task.error);
-  return writeExtension(w, task);
+  writeObjectMessage(w, task).varint(task.id).varint(task.dueMs).varint(task.failures).text(task.error);
+  return writeTaskKindFields(w, task);
 }
 
 /** Reads a task, which must be the rest of the input. */
 export function readTask(r: ValueReader): Task {
-  const message = readMessage(r);
+  const message = readObjectMessage(r);
   const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };
-  return taskOf(r.isAtEnd ? plainMessage(message) : readExtension(r, message), progress);
+  return taskOf(r.isAtEnd ? plainMessage(message) : readTaskKindFields(r, message), progress);
 }

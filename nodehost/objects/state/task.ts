@@ -13,30 +13,30 @@
  */
 import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
-import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
-import { HAS_PROVENANCE, type Provenance, readProvenance, writeKind } from "./provenance.js";
+import { HAS_PROVENANCE, type Provenance, readProvenance, writeKindAndProvenance } from "./provenance.js";
 
 /**
  * The kinds of tasks. These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with
- * the name `ALARM`.
+ * the name `ALARM_TASK_NAME`.
  */
 export const TaskKind = { Message: 0, Ask: 1, Reply: 2, Timer: 3, Expiry: 4, Effect: 5, Result: 6, Alarm: 7 } as const;
 type Kind = typeof TaskKind;
 
 /** The name of an alarm's task. No command can have this name. */
-export const ALARM = "";
+export const ALARM_TASK_NAME = "";
 /** The name of the task that removes an expired object. */
-export const EXPIRY = "expireAt";
-/** The label of the timer for the `EXPIRY` task. `schedule` refuses this label. */
+export const EXPIRY_TASK_NAME = "expireAt";
+/** The label of the timer for the `EXPIRY_TASK_NAME` task. `schedule` refuses this label. */
 export const EXPIRY_LABEL = "";
 /**
  * The error code that the application receives when an operator drops either an effect or an ask (a message that
  * expects a reply).
  */
-export const DROPPED = "dropped";
+export const DROPPED_ERROR_CODE = "dropped";
 /** The error code in the result of an effect that a command has canceled. */
-export const CANCELED = "canceled";
+export const CANCELED_ERROR_CODE = "canceled";
 
 /** How an effect or an ask has ended. `Returned` and `Refused` have the same values as in `AnswerKind`. */
 export const CompletionKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;
@@ -124,7 +124,7 @@ export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
  * The fields that only some kinds of tasks have, all in one type. `taskOf` (task-store.ts) copies all of these fields
  * for every kind except plain messages and alarms, so that those other kinds share one hidden class in V8.
  */
-export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
+export type FlatTaskFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
 /** Builds a one-way message, which expects no reply. */
 export function plainMessage({ type, key, name, args }: Message, provenance?: Provenance): PlainMessage {
@@ -138,7 +138,7 @@ export function isLegacyMessage({ kind, provenance }: Envelope): boolean {
 
 /** Returns the name of a task's method for display: "alarm" for an alarm, whose stored name is empty. */
 export function taskDisplayName(name: string): string {
-  return name === ALARM ? "alarm" : name;
+  return name === ALARM_TASK_NAME ? "alarm" : name;
 }
 
 /**
@@ -159,12 +159,12 @@ export function isEffectOrResult<Given extends NewTask>(task: Given): task is Ex
 }
 
 /** Builds the completion for an effect that may or may not have happened. */
-export function unknownOutcome(code: string, text: string): Completion {
+export function unknownCompletion(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }
 
 /** Builds the reply that carries `answer` back to the object that has sent `ask`. */
-export function replyTo(ask: Ask, answer: Completion): Reply {
+export function createReplyTask(ask: Ask, answer: Completion): Reply {
   const { key: label, args, asker, incarnation, label: name } = ask;
   const provenance =
     ask.provenance && asker.version ? { version: asker.version, seed: ask.provenance.seed } : undefined;
@@ -183,7 +183,7 @@ export function replyTo(ask: Ask, answer: Completion): Reply {
 }
 
 /** Builds the task that passes an effect's completion to its `done` or `failed` handler. */
-export function resultOfEffect(effect: Effect, completion: Completion): Result {
+export function createEffectResultTask(effect: Effect, completion: Completion): Result {
   const { type, key, args, provenance, incarnation, label } = effect;
   const name = `${effectNameOfTask(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
   return { kind: TaskKind.Result, type, key, name, args, provenance, incarnation, label, completion };
@@ -203,11 +203,11 @@ export function readCompletion(r: ValueReader): Completion {
  * Writes the fields that are specific to a task's kind. Writes nothing for a plain message or an alarm without
  * provenance, so that their frames keep the format of Drumline 0.2.
  */
-export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
+export function writeTaskKindFields(w: ValueWriter, task: NewTask): ValueWriter {
   const { provenance } = task;
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm)
-    return provenance === undefined ? w : writeKind(w, TaskKind.Message, provenance);
-  writeKind(w, task.kind, provenance).varint(task.incarnation).text(task.label);
+    return provenance === undefined ? w : writeKindAndProvenance(w, TaskKind.Message, provenance);
+  writeKindAndProvenance(w, task.kind, provenance).varint(task.incarnation).text(task.label);
   switch (task.kind) {
     case TaskKind.Ask:
       w.text(task.asker.type).text(task.asker.key);
@@ -230,7 +230,7 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
  * Reads the kind-specific fields that follow `message`, and returns the task. A plain message without provenance has
  * just a u8 0 there.
  */
-export function readExtension(r: ValueReader, message: Message): NewTask {
+export function readTaskKindFields(r: ValueReader, message: Message): NewTask {
   const stored = r.u8();
   const kind = stored & ~HAS_PROVENANCE;
   const provenance = kind === stored ? undefined : readProvenance(r);
@@ -260,17 +260,17 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
 }
 
 export function writeEnvelope(w: ValueWriter, envelope: Envelope): ValueWriter {
-  writeMessage(w, envelope);
-  return isLegacyMessage(envelope) ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
+  writeObjectMessage(w, envelope);
+  return isLegacyMessage(envelope) ? w.u8(TaskKind.Message) : writeTaskKindFields(w, envelope);
 }
 
 export function readPlainMessage(r: ValueReader): Envelope {
-  return plainMessage(readMessage(r));
+  return plainMessage(readObjectMessage(r));
 }
 
 /** Reads a message, ask or reply. Pass `message` if its common fields have been read already. */
-export function readEnvelope(r: ValueReader, message = readMessage(r)): Envelope {
-  const task = readExtension(r, message);
+export function readEnvelope(r: ValueReader, message = readObjectMessage(r)): Envelope {
+  const task = readTaskKindFields(r, message);
   if (task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply) return task;
   throw new MalformedError(`a task of kind ${task.kind} cannot be sent as a message`);
 }

@@ -10,17 +10,23 @@
  *
  * A timer that an import holds back has a row under `held` instead of its row under `due`.
  */
-import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
-import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, prefixRange } from "../../../shared/objects/order.js";
+import { type Message, readObjectMessage, writeObjectMessage } from "../../../shared/objects/message.js";
+import {
+  decodeSortableNumber,
+  encodeSortableNumber,
+  prependPrefixToRange,
+  SORTABLE_NUMBER_CHARS,
+  successorKey,
+} from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { type Provenance, readProvenance, writeProvenance } from "./provenance.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 /** The prefix of the timers in the table of rows. The top of this file describes the rows of each prefix. */
-export const TIMERS = "timers";
+export const TIMER_ROW_PREFIX = "timers";
 /** The prefix of the rows for timers that an import holds back. They take the place of the rows under `due`. */
-export const HELD_TIMERS = "held";
+export const HELD_TIMER_ROW_PREFIX = "held";
 
 /** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
 export interface Timer extends Message {
@@ -42,7 +48,7 @@ export class TimerRows {
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
-    this.#heldCount = rows.counts().get(HELD_TIMERS) ?? 0;
+    this.#heldCount = rows.counts().get(HELD_TIMER_ROW_PREFIX) ?? 0;
   }
 
   get hasHeld(): boolean {
@@ -51,14 +57,14 @@ export class TimerRows {
 
   /** The number of timers, including those of removed objects that are not freed yet. */
   get count(): number {
-    return this.#rows.counts().get(TIMERS) ?? 0;
+    return this.#rows.counts().get(TIMER_ROW_PREFIX) ?? 0;
   }
 
   /** Time of the next timer; infinite if there is none. */
   get firstDueMs(): number {
     if (this.#isExact) return this.#earliestMs;
     const [first] = this.#rows.keys("due", {}, 1);
-    this.#earliestMs = first === undefined ? Number.POSITIVE_INFINITY : decodeNumber(first, 0);
+    this.#earliestMs = first === undefined ? Number.POSITIVE_INFINITY : decodeSortableNumber(first, 0);
     this.#isExact = true;
     return this.#earliestMs;
   }
@@ -72,7 +78,7 @@ export class TimerRows {
   }
 
   get(incarnation: number, label: string): Timer | undefined {
-    return this.#read(encodeNumber(incarnation) + label);
+    return this.#read(encodeSortableNumber(incarnation) + label);
   }
 
   /** True if a timer may exist: the result is false only if there is no timer. This getter does not read the table. */
@@ -82,49 +88,56 @@ export class TimerRows {
 
   /** The timers of one object in the order of their names, after the one named `after`. */
   *of(incarnation: number, limit: number, after?: string): Iterable<Timer> {
-    const range = prefixRange(encodeNumber(incarnation), { from: after === undefined ? "" : justAfter(after) });
-    for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
+    const range = prependPrefixToRange(encodeSortableNumber(incarnation), {
+      from: after === undefined ? "" : successorKey(after),
+    });
+    for (const key of this.#rows.keys(TIMER_ROW_PREFIX, range, limit))
+      yield readTimer(key, this.#rows.get(TIMER_ROW_PREFIX, key) ?? "");
   }
 
   labelsOf(incarnation: number): string[] {
-    const keys = this.#rows.keys(TIMERS, prefixRange(encodeNumber(incarnation), {}), Number.POSITIVE_INFINITY);
-    return keys.map((key) => key.slice(NUMBER_CHARS));
+    const keys = this.#rows.keys(
+      TIMER_ROW_PREFIX,
+      prependPrefixToRange(encodeSortableNumber(incarnation), {}),
+      Number.POSITIVE_INFINITY,
+    );
+    return keys.map((key) => key.slice(SORTABLE_NUMBER_CHARS));
   }
 
   /** Keeps the timer from becoming due, until it is released or set again. */
   hold(incarnation: number, label: string): void {
     const timer = this.get(incarnation, label);
     if (timer === undefined) return;
-    this.#rows.delete("due", encodeNumber(timer.dueMs) + encodeNumber(incarnation) + label);
+    this.#rows.delete("due", encodeSortableNumber(timer.dueMs) + encodeSortableNumber(incarnation) + label);
     this.#isExact = false;
-    if (this.#rows.set(HELD_TIMERS, heldKeyOf(timer), "")) this.#heldCount += 1;
+    if (this.#rows.set(HELD_TIMER_ROW_PREFIX, heldKeyOf(timer), "")) this.#heldCount += 1;
   }
 
   /** Lets up to `limit` of an object's held timers become due again, earliest first, and returns their due times. */
   release(incarnation: number, limit: number): number[] {
-    const start = encodeNumber(incarnation);
-    return this.#rows.keys(HELD_TIMERS, prefixRange(start, {}), limit).map((key) => {
-      const dueMs = decodeNumber(key, NUMBER_CHARS);
-      this.#rows.delete(HELD_TIMERS, key);
+    const start = encodeSortableNumber(incarnation);
+    return this.#rows.keys(HELD_TIMER_ROW_PREFIX, prependPrefixToRange(start, {}), limit).map((key) => {
+      const dueMs = decodeSortableNumber(key, SORTABLE_NUMBER_CHARS);
+      this.#rows.delete(HELD_TIMER_ROW_PREFIX, key);
       this.#heldCount -= 1;
-      this.#rows.set("due", encodeNumber(dueMs) + start + key.slice(2 * NUMBER_CHARS), "");
+      this.#rows.set("due", encodeSortableNumber(dueMs) + start + key.slice(2 * SORTABLE_NUMBER_CHARS), "");
       this.#earliestMs = Math.min(this.#earliestMs, dueMs);
       return dueMs;
     });
   }
 
   set(timer: Timer): void {
-    const key = encodeNumber(timer.incarnation) + timer.label;
+    const key = encodeSortableNumber(timer.incarnation) + timer.label;
     this.deleteRow(key);
-    const w = writeMessage(this.#writer.begin("a timer").varint(timer.dueMs), timer);
+    const w = writeObjectMessage(this.#writer.begin("a timer").varint(timer.dueMs), timer);
     if (timer.provenance !== undefined) writeProvenance(w, timer.provenance);
-    this.#rows.set(TIMERS, key, latin1Of(w.since(0)));
-    this.#rows.set("due", encodeNumber(timer.dueMs) + key, "");
+    this.#rows.set(TIMER_ROW_PREFIX, key, latin1Of(w.since(0)));
+    this.#rows.set("due", encodeSortableNumber(timer.dueMs) + key, "");
     this.#earliestMs = Math.min(this.#earliestMs, timer.dueMs);
   }
 
   delete(incarnation: number, label: string): void {
-    this.deleteRow(encodeNumber(incarnation) + label);
+    this.deleteRow(encodeSortableNumber(incarnation) + label);
   }
 
   /** Deletes the timer with this key under the prefix `timers`, and returns it. */
@@ -132,35 +145,35 @@ export class TimerRows {
     const timer = this.#read(key);
     if (timer === undefined) return undefined;
     if (timer.dueMs <= this.#earliestMs) this.#isExact = false;
-    this.#rows.delete(TIMERS, key);
-    this.#rows.delete("due", encodeNumber(timer.dueMs) + key);
-    if (this.hasHeld && this.#rows.delete(HELD_TIMERS, heldKeyOf(timer))) this.#heldCount -= 1;
+    this.#rows.delete(TIMER_ROW_PREFIX, key);
+    this.#rows.delete("due", encodeSortableNumber(timer.dueMs) + key);
+    if (this.hasHeld && this.#rows.delete(HELD_TIMER_ROW_PREFIX, heldKeyOf(timer))) this.#heldCount -= 1;
     return timer;
   }
 
   /** Yields up to `limit` timers that are due, the earliest first, and removes each as it is yielded. */
   *takeDue(timeMs: number, limit: number): Iterable<Timer> {
-    for (const key of this.#rows.keys("due", { to: encodeNumber(timeMs + 1) }, limit)) {
-      const timer = this.deleteRow(key.slice(NUMBER_CHARS));
+    for (const key of this.#rows.keys("due", { to: encodeSortableNumber(timeMs + 1) }, limit)) {
+      const timer = this.deleteRow(key.slice(SORTABLE_NUMBER_CHARS));
       if (timer !== undefined) yield timer;
     }
   }
 
   #read(key: string): Timer | undefined {
-    const row = this.#rows.get(TIMERS, key);
+    const row = this.#rows.get(TIMER_ROW_PREFIX, key);
     return row === undefined ? undefined : readTimer(key, row);
   }
 }
 
 function heldKeyOf({ incarnation, dueMs, label }: Timer): string {
-  return encodeNumber(incarnation) + encodeNumber(dueMs) + label;
+  return encodeSortableNumber(incarnation) + encodeSortableNumber(dueMs) + label;
 }
 
 /** Decodes a row under the prefix `timers`. Throws MalformedError. */
 export function readTimer(rowKey: string, row: string): Timer {
   const r = new ValueReader(bytesOfRow(row));
   const dueMs = r.varint();
-  const { type, key, name, args } = readMessage(r);
+  const { type, key, name, args } = readObjectMessage(r);
   const provenance = r.isAtEnd ? undefined : readProvenance(r);
   return {
     type,
@@ -168,8 +181,8 @@ export function readTimer(rowKey: string, row: string): Timer {
     name,
     args,
     provenance,
-    incarnation: decodeNumber(rowKey, 0),
-    label: rowKey.slice(NUMBER_CHARS),
+    incarnation: decodeSortableNumber(rowKey, 0),
+    label: rowKey.slice(SORTABLE_NUMBER_CHARS),
     dueMs,
   };
 }

@@ -9,7 +9,7 @@
  * Invariant: while a type is being recounted, its counts cover exactly the objects before its `census` key. Otherwise
  * they cover all its objects.
  */
-import { justAfter, rangeWithPrefix } from "../../../shared/objects/order.js";
+import { rangeWithPrefix, successorKey } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { bytesOfRow, latin1Of, type StoredObject } from "./stored-object.js";
@@ -76,7 +76,7 @@ export class VersionCounts {
       this.#add(type, version, 1);
       bytes += size;
       if (bytes < COUNTED.bytes && at + 1 < COUNTED.objects) continue;
-      this.#setUncounted(type, justAfter(key));
+      this.#setUncounted(type, successorKey(key));
       return;
     }
     this.#uncounted.delete(type);

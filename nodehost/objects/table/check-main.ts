@@ -2,11 +2,11 @@
 
 import { decodeValue } from "../../../shared/objects/value.js";
 import { type RecordChecker, runCheckChildProcess } from "../../lmdb/index.js";
-import { countOf, type Summary } from "./disk-store.js";
+import { type DiskStoreSummary, totalKeyCount } from "./disk-store.js";
 import { decodeRecord } from "./records.js";
 
 class StoreChecker implements RecordChecker {
-  #summary: Summary | undefined;
+  #summary: DiskStoreSummary | undefined;
   /** The record count and hash sum that were found so far, by table number. */
   readonly #found = new Map<number, { count: number; sum: number }>();
 
@@ -14,7 +14,7 @@ class StoreChecker implements RecordChecker {
     const { hash, body } = decodeRecord(key, value);
     const table = key[0] ?? 0;
     if (table === 0) {
-      this.#summary = decodeValue(Buffer.from(body)) as Summary;
+      this.#summary = decodeValue(Buffer.from(body)) as DiskStoreSummary;
       return;
     }
     const totals = this.#found.get(table) ?? { count: 0, sum: 0 };
@@ -28,8 +28,8 @@ class StoreChecker implements RecordChecker {
     if (this.#summary?.isComplete !== true) return;
     for (const [at, totals] of this.#summary.sheets.entries()) {
       const { count = 0, sum = 0 } = this.#found.get(at + 1) ?? {};
-      if (count === countOf(totals) && sum === totals.sum) continue;
-      throw new Error(`records are missing or changed: found ${count}, expected ${countOf(totals)}`);
+      if (count === totalKeyCount(totals) && sum === totals.sum) continue;
+      throw new Error(`records are missing or changed: found ${count}, expected ${totalKeyCount(totals)}`);
     }
   }
 }

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../../test/kit/small-disk.js";
 import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { SlotCache } from "./slot-cache.js";
+import { TableCache } from "./slot-cache.js";
 
 test("a full disk rejects only the write, which can be repeated", { skip: noSmallDisk }, async (t) => {
   const disk = await SmallDisk.mount(t, "tmpfs", 8);
   t.mock.method(console, "error", () => {});
-  const store = await DiskStore.open(disk.path, new SlotCache(0), () => assert.fail("damaged"));
+  const store = await DiskStore.open(disk.path, new TableCache(0), () => assert.fail("damaged"));
   await store.clear();
   const table = store.table(ROW_CODEC);
   const keys = Array.from({ length: 100 }, (_, n) => `${100 + n}`);

@@ -4,11 +4,11 @@ import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { ROW_CODEC } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { SlotCache } from "./slot-cache.js";
+import { TableCache } from "./slot-cache.js";
 
 for (const bytes of [200, 1_300, 1_900]) {
   test(`records of ${bytes} bytes with rising keys fill their pages`, async (t) => {
-    const store = await DiskStore.open(await tempDir(), new SlotCache(0), () => assert.fail("damaged"));
+    const store = await DiskStore.open(await tempDir(), new TableCache(0), () => assert.fail("damaged"));
     t.after(() => store.close());
     await store.clear();
     const [table, value, count] = [store.table(ROW_CODEC), Buffer.alloc(bytes), 1_000];

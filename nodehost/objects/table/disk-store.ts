@@ -13,20 +13,20 @@ import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { changedPageBytes } from "../../../shared/types/change-budget.js";
 import {
   type CheckedLmdb,
-  isMostlyFree,
-  type LmdbRewrite,
+  hasMostlyFreePages,
+  type LmdbRewriteResult,
   LmdbWriter,
   lmdbPageUsage,
+  lmdbUsedBytesOf,
   type OpenOptions,
   openCheckedLmdb,
-  POOLED_VALUES,
+  POOLED_VALUE_ENCODING,
   type RewriteQueue,
-  usedBytesOf,
 } from "../../lmdb/index.js";
-import { DiskTable, type Totals } from "./disk-table.js";
+import { DiskTable, type DiskTableTotals } from "./disk-table.js";
 import type { ValueCodec } from "./port.js";
-import { type CorruptionHandler, encodeRecordName, Records } from "./records.js";
-import type { SlotCache } from "./slot-cache.js";
+import { type CorruptionHandler, encodeRecordName, LmdbRecordStore } from "./records.js";
+import type { TableCache } from "./slot-cache.js";
 
 const VERSION = 1;
 const CHECK_PROGRAM = new URL("./check-main.js", import.meta.url);
@@ -45,14 +45,14 @@ const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 const LATE_READ_AHEAD_BYTES_MAX = 128 * 1024 * 1024;
 
 /** The record in table 0, which describes the whole store. */
-export interface Summary {
+export interface DiskStoreSummary {
   readonly version: number;
   readonly isComplete: boolean;
   /** The totals of each table. The field name is part of the stored format, so it must not change. */
-  readonly sheets: readonly Totals[];
+  readonly sheets: readonly DiskTableTotals[];
 }
 
-export type { LmdbRewrite, RewriteQueue };
+export type { LmdbRewriteResult, RewriteQueue };
 /** The type of the function that opens an LMDB directory. */
 export type LmdbOpenFunction = typeof openCheckedLmdb;
 type OpenTable = Pick<
@@ -61,31 +61,31 @@ type OpenTable = Pick<
 >;
 
 /** Returns the number of keys in a table, under all its prefixes. */
-export function countOf({ counts }: Totals): number {
+export function totalKeyCount({ counts }: DiskTableTotals): number {
   return [...counts.values()].reduce((all, count) => all + count, 0);
 }
 
 /** Returns a function that opens an LMDB directory with these options. */
 export function lmdbOpener(options: OpenOptions): LmdbOpenFunction {
-  return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUES });
+  return (directory, read) => openCheckedLmdb(directory, read, { ...options, coding: POOLED_VALUE_ENCODING });
 }
 
 /** The tables of one replica, stored in one LMDB. */
 export class DiskStore {
   readonly #lmdb: CheckedLmdb;
   readonly #writer: LmdbWriter;
-  readonly #records: Records;
-  readonly #cache: SlotCache;
-  #stored: readonly Totals[] = [];
+  readonly #records: LmdbRecordStore;
+  readonly #cache: TableCache;
+  #stored: readonly DiskTableTotals[] = [];
   #tables: OpenTable[] = [];
   /** `usedBytes` after the last commit. */
   #committedBytes: number;
 
-  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: CorruptionHandler) {
+  private constructor(lmdb: CheckedLmdb, cache: TableCache, onDamage: CorruptionHandler) {
     this.#lmdb = lmdb;
     this.#writer = new LmdbWriter(lmdb.directory, lmdb.mark);
     this.#committedBytes = this.usedBytes;
-    this.#records = new Records(lmdb, onDamage);
+    this.#records = new LmdbRecordStore(lmdb, onDamage);
     this.#cache = cache;
   }
 
@@ -95,7 +95,7 @@ export class DiskStore {
    */
   static open(
     directory: string,
-    cache: SlotCache,
+    cache: TableCache,
     onDamage: CorruptionHandler,
     open = lmdbOpener({}),
   ): Promise<DiskStore> {
@@ -107,7 +107,7 @@ export class DiskStore {
     return open(directory, read);
   }
 
-  get rewrite(): LmdbRewrite | undefined {
+  get rewrite(): LmdbRewriteResult | undefined {
     return this.#lmdb.rewrite;
   }
 
@@ -118,12 +118,12 @@ export class DiskStore {
   }
 
   get usedBytes(): number {
-    return usedBytesOf(this.#lmdb.db);
+    return lmdbUsedBytesOf(this.#lmdb.db);
   }
 
   /** True if the next `open` would rewrite the file. */
   get isMostlyFree(): boolean {
-    return isMostlyFree(this.#lmdb.db);
+    return hasMostlyFreePages(this.#lmdb.db);
   }
 
   get changedBytes(): number {
@@ -149,7 +149,7 @@ export class DiskStore {
   }
 
   /** Runs `read` with file read-ahead. `read` must iterate over the views of the tables in table order. */
-  scan(read: Parameters<Records["scan"]>[0]): Promise<void> {
+  scan(read: Parameters<LmdbRecordStore["scan"]>[0]): Promise<void> {
     return this.#records.scan(read, () => this.#committedBytes > LATE_READ_AHEAD_BYTES_MAX || this.isCold);
   }
 
@@ -172,7 +172,7 @@ export class DiskStore {
    */
   async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];
-    let tables: readonly Totals[] = [];
+    let tables: readonly DiskTableTotals[] = [];
     if (isComplete) this.#records.appendAfter(undefined);
     const change = (): void => {
       if (this.#records.areDiscarded) void this.#lmdb.db.clearAsync();
@@ -227,7 +227,7 @@ export class DiskStore {
     this.#stored = [];
   }
 
-  #writeSummary(summary: Summary): void {
+  #writeSummary(summary: DiskStoreSummary): void {
     this.#records.write(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
   }
 
@@ -238,7 +238,7 @@ export class DiskStore {
       for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary record is missing");
       return;
     }
-    const { version, isComplete, sheets: tables } = decodeValue(record.body) as Summary;
+    const { version, isComplete, sheets: tables } = decodeValue(record.body) as DiskStoreSummary;
     if (version !== VERSION)
       throw new OpError("DL_ERR_VERSION", `${file} has format ${version}: install a newer version of Drumline`);
     if (!isComplete) return await this.clear();
@@ -249,8 +249,8 @@ export class DiskStore {
     });
   }
 
-  async #check(table: number, totals: Totals, pass: () => unknown): Promise<void> {
-    const expected = countOf(totals);
+  async #check(table: number, totals: DiskTableTotals, pass: () => unknown): Promise<void> {
+    const expected = totalKeyCount(totals);
     let count = 0;
     let sum = 0;
     for (const { hash } of this.#records.all(table)) {

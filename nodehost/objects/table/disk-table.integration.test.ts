@@ -8,8 +8,8 @@ import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
 import { DiskStore } from "./disk-store.js";
-import { Records } from "./records.js";
-import { SlotCache } from "./slot-cache.js";
+import { LmdbRecordStore } from "./records.js";
+import { TableCache } from "./slot-cache.js";
 
 const CACHE_BYTES = 1024 * 1024;
 
@@ -19,7 +19,7 @@ const keyOf = (n: number): string => `${n}`.padStart(6, "0");
 const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));
 
 function openStore(directory: string): Promise<DiskStore> {
-  return DiskStore.open(directory, new SlotCache(CACHE_BYTES), () => assert.fail("damaged"));
+  return DiskStore.open(directory, new TableCache(CACHE_BYTES), () => assert.fail("damaged"));
 }
 
 async function rowsOf(t: TestContext, count: number) {
@@ -34,14 +34,18 @@ async function rowsOf(t: TestContext, count: number) {
 for (const reverse of [false, true]) {
   test(`taking the ${reverse ? "last" : "first"} row does not pass the deletions that LMDB lacks`, async (t) => {
     const { table } = await rowsOf(t, 2_000);
-    const { keys } = Records.prototype;
+    const { keys } = LmdbRecordStore.prototype;
     let read = 0;
-    t.mock.method(Records.prototype, "keys", function* (this: Records, ...args: [number, string, KeyRange]) {
-      for (const key of keys.apply(this, args)) {
-        read += 1;
-        yield key;
-      }
-    });
+    t.mock.method(
+      LmdbRecordStore.prototype,
+      "keys",
+      function* (this: LmdbRecordStore, ...args: [number, string, KeyRange]) {
+        for (const key of keys.apply(this, args)) {
+          read += 1;
+          yield key;
+        }
+      },
+    );
     for (let n = 0; n < 1_000; n++) {
       const expected = keyOf(reverse ? 1_999 - n : n);
       assert.deepEqual(table.keys("rows", { reverse }, 1), [expected]);

@@ -10,10 +10,10 @@
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { loadedPageBytes } from "../../../shared/types/change-budget.js";
-import { KeyGaps } from "./key-gaps.js";
+import { DeletedKeyRanges } from "./key-gaps.js";
 import { type Entry, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
-import { encodeRecordName, NameReader, type Records, type StoredRecord } from "./records.js";
-import { CachedSlot, type SlotCache } from "./slot-cache.js";
+import { encodeRecordName, type LmdbRecordStore, RecordNameReader, type StoredRecord } from "./records.js";
+import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
 /** Memory of a slot besides its key and value. */
 const SLOT_BYTES = 300;
@@ -24,7 +24,7 @@ const SLOT_BYTES = 300;
 const CHANGE_BYTES = 400;
 
 /** The number of keys under each prefix of a table, and the sum of its hashes. */
-export interface Totals {
+export interface DiskTableTotals {
   readonly counts: Map<string, number>;
   readonly sum: number;
 }
@@ -39,7 +39,7 @@ class Prefix<Value> {
    */
   readonly added = new SortedKeys();
   /** Runs of deleted keys that LMDB still has. */
-  readonly gaps = new KeyGaps();
+  readonly gaps = new DeletedKeyRanges();
   count = 0;
 
   constructor(name: string, kind: ValueCodec<Value>) {
@@ -48,7 +48,7 @@ class Prefix<Value> {
   }
 }
 
-class Slot<Value> extends CachedSlot {
+class Slot<Value> extends TableCacheEntry {
   readonly prefix: Prefix<Value>;
   readonly key: string;
   /** Undefined if the key does not exist. */
@@ -95,8 +95,8 @@ class Slot<Value> extends CachedSlot {
 export interface DiskTableBacking {
   /** The table's number, which is the first byte of its LMDB keys. */
   readonly number: number;
-  readonly records: Records;
-  readonly cache: SlotCache;
+  readonly records: LmdbRecordStore;
+  readonly cache: TableCache;
 }
 
 /** A table in LMDB. In memory, it keeps the recently used keys and the changes that are not durable yet. */
@@ -111,7 +111,7 @@ export class DiskTable<Value> implements Table<Value> {
   #loadedPageBytes = 0;
   #sum: number;
 
-  constructor(place: DiskTableBacking, kind: ValueCodec<Value>, { counts, sum }: Totals) {
+  constructor(place: DiskTableBacking, kind: ValueCodec<Value>, { counts, sum }: DiskTableTotals) {
     this.#place = place;
     this.#kind = kind;
     this.#sum = sum;
@@ -205,7 +205,7 @@ export class DiskTable<Value> implements Table<Value> {
     const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
     const transaction = records.beginRead();
     function* entries(): Generator<Entry<Uint8Array>> {
-      const names = new NameReader();
+      const names = new RecordNameReader();
       let count = 0;
       for (const { name, body } of records.all(number, transaction)) {
         const [key, { prefix }] = [names.read(name), names];
@@ -229,7 +229,7 @@ export class DiskTable<Value> implements Table<Value> {
     return this.totals().sum;
   }
 
-  totals(): Totals {
+  totals(): DiskTableTotals {
     for (const slot of this.#changed) {
       if (slot.hashed === slot.value) continue;
       const hash = slot.value === undefined ? 0 : this.#kind.hash(slot.prefix.name, slot.key, slot.value);

@@ -5,12 +5,12 @@
  */
 import { isBytes } from "../../../shared/kinds.js";
 import {
+  hasNullPrototype,
   isArrayIndexKey,
-  isDictionary,
   isMap,
   isPlain,
   isSet,
-  type Plain,
+  type PlainObject,
 } from "../../../shared/objects/value-kinds.js";
 import { type MemoryUse, wastedPageBytes } from "../../../shared/types/heap.js";
 
@@ -66,7 +66,7 @@ interface Tally {
  * `decodeValue` returns it. Objects share the names of their fields, so each name counts only once. The set `names`
  * remembers the names that were counted: pass the same set for values that are kept together. That set stays small.
  */
-export function memoryOf(values: readonly unknown[], names: Set<string>): MemoryUse {
+export function estimateMemoryUse(values: readonly unknown[], names: Set<string>): MemoryUse {
   const tally = { names, gapBytes: 0, outsideBytes: 0 };
   const heapBytes = sumOf(values, tally);
   return { heapBytes, gapBytes: tally.gapBytes, outsideBytes: tally.outsideBytes };
@@ -127,14 +127,14 @@ function hashTableSize(count: number): number {
   return HASH_TABLE + HASH_ENTRY * capacityFor(count + (count >> 1));
 }
 
-function recordSize(record: Plain, tally: Tally): number {
+function recordSize(record: PlainObject, tally: Tally): number {
   const { names } = tally;
   const keys = Object.keys(record);
   // Integer keys come first, in rising order.
   let indexes = 0;
   while (indexes < keys.length && isArrayIndexKey(keys[indexes] ?? "")) indexes += 1;
   const fields = keys.length - indexes;
-  const isHashed = fields > FAST_FIELDS || isDictionary(record);
+  const isHashed = fields > FAST_FIELDS || hasNullPrototype(record);
   let bytes = OBJECT;
   if (isHashed) bytes += hashTableSize(fields);
   else if (fields > INLINE_FIELDS) bytes += HEADER + WORD * (fields - INLINE_FIELDS + 1);

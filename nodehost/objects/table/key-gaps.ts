@@ -21,7 +21,7 @@ export interface KeySource {
 }
 
 /** Remembers the runs of hidden (deleted) keys in a `KeySource` as gaps, so that later scans can skip them. */
-export class KeyGaps {
+export class DeletedKeyRanges {
   #starts = new SortedKeys();
   readonly #ends = new Map<string, string>();
 

@@ -1,18 +1,18 @@
 /** A table of objects gives the same values, views and hashes with any budget, and knows what it takes. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeValue, EXACT, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
+import { decodeValue, EXACT_ENCODING, encodeWith, type StateContainer } from "../../../shared/objects/value.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { createObjectCodec, ROW_CODEC, StoredObject } from "../state/stored-object.js";
 import { ObjectTable } from "./object-table.js";
 import { RowTable } from "./row-table.js";
-import { SlotCache } from "./slot-cache.js";
+import { TableCache } from "./slot-cache.js";
 
 const MIB = 1024 * 1024;
 const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));
 
 function open(cacheBytes: number) {
-  const [cache, kind] = [new SlotCache(cacheBytes), createObjectCodec()];
+  const [cache, kind] = [new TableCache(cacheBytes), createObjectCodec()];
   const calls = { decode: 0, encode: 0 };
   const counting: typeof kind = {
     ...kind,
@@ -29,7 +29,11 @@ function open(cacheBytes: number) {
 }
 
 /** `size` is the bound that the changes of the object have added up to. */
-function storedOf(key: string, state: StateContainer, size = encodeWith(state, "", EXACT).length): StoredObject {
+function storedOf(
+  key: string,
+  state: StateContainer,
+  size = encodeWith(state, "", EXACT_ENCODING).length,
+): StoredObject {
   return new StoredObject({ type: "a", key, revision: 1, version: 1, size }, state);
 }
 
@@ -141,7 +145,7 @@ test("an object whose string would take more heap stays a tree, whether it is ev
     [{ text: "語".repeat(100_000) }, 200_000, 0],
   ] as const) {
     const [changed, loaded] = [open(0), open(0)];
-    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT)) as StateContainer);
+    put(changed.table, "k", decodeValue(encodeWith(state, "", EXACT_ENCODING)) as StateContainer);
     changed.cache.tidy();
     for (const entry of changed.table.view()) loaded.table.load(entry, heapBytes);
     for (const { table, cache } of [changed, loaded]) {

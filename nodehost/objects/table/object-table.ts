@@ -1,7 +1,7 @@
 /**
  * A table in memory whose values are stored encoded, as strings with one character per byte. A tree of JavaScript
  * values takes several times as much heap, and every garbage collection has to visit each of its parts. So a value is
- * decoded only when it is used, and stays decoded while it is in a `SlotCache`. It is encoded again when the cache
+ * decoded only when it is used, and stays decoded while it is in a `TableCache`. It is encoded again when the cache
  * evicts it, or for a view. Small values are packed into shared strings, called pages (pages.ts).
  *
  * The form that a value has outside the cache is its "stored" form. That is normally the encoding. If encoding would
@@ -11,13 +11,13 @@
  * cache counts the additional memory.
  */
 
-import type { NextStep } from "../../../shared/scheduling/sliced.js";
+import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { type KeyRange, mergeSortedKeys, SortedKeys, takeFirstKeys } from "../../../shared/sorted-keys.js";
 import { wastedPageBytes } from "../../../shared/types/heap.js";
 import { type Footprint, FootprintTotals } from "./footprint.js";
-import { Pages } from "./pages.js";
+import { PackedSortedMap } from "./pages.js";
 import { type Entry, latin1Of, roughHeapOf, type Table, type TableView, type ValueCodec } from "./port.js";
-import { CachedSlot, type SlotCache } from "./slot-cache.js";
+import { type TableCache, TableCacheEntry } from "./slot-cache.js";
 
 /** Bytes that are hashed in one step. */
 const STEP_BYTES = 64 * 1024;
@@ -76,7 +76,7 @@ class Prefix<Value> {
   readonly name: string;
   readonly kind: ObjectCodec<Value>;
   readonly footprints: FootprintTotals;
-  readonly pages = new Pages();
+  readonly pages = new PackedSortedMap();
   /**
    * The values that are cached, or too large for a page. A `Slot` here overrides the entry for its key in the pages.
    */
@@ -109,7 +109,7 @@ class Prefix<Value> {
    * `bytes` is stored, in `pages` if it fits there. Returns true if the value went into the pages.
    */
   store(key: string, bytes: Uint8Array, tree: Tree<Value> | undefined): boolean {
-    const isPaged = tree === undefined && Pages.fits(key, bytes.length);
+    const isPaged = tree === undefined && PackedSortedMap.fits(key, bytes.length);
     if (isPaged) this.pages.set(key, bytes);
     else this.items.set(key, tree ?? latin1Of(bytes));
     countStored(this.footprints, tree ?? bytes.length, 1);
@@ -118,7 +118,7 @@ class Prefix<Value> {
 }
 
 /** A decoded value in the cache. */
-class Slot<Value> extends CachedSlot {
+class Slot<Value> extends TableCacheEntry {
   readonly prefix: Prefix<Value>;
   readonly key: string;
   /** True if the pages have an entry for this key, possibly with an older value. */
@@ -168,9 +168,10 @@ class Slot<Value> extends CachedSlot {
    */
   writeThrough(size: number): boolean {
     const { prefix, key, value } = this;
-    if (!Pages.fits(key, size)) return false;
+    if (!PackedSortedMap.fits(key, size)) return false;
     const bytes = prefix.kind.encode(value);
-    if (!Pages.fits(key, bytes.length) || treeOf(prefix.kind, value, bytes.length) !== undefined) return false;
+    if (!PackedSortedMap.fits(key, bytes.length) || treeOf(prefix.kind, value, bytes.length) !== undefined)
+      return false;
     prefix.pages.set(key, bytes);
     this.isPaged = true;
     this.body = "";
@@ -207,7 +208,7 @@ class Slot<Value> extends CachedSlot {
   }
 }
 
-/** A table in memory that keeps its values encoded, and decodes them into a `SlotCache` while they are in use. */
+/** A table in memory that keeps its values encoded, and decodes them into a `TableCache` while they are in use. */
 export class ObjectTable<Value> implements Table<Value> {
   /**
    * Counts new values, and the first change of each value after its decoding. Such changes are much slower to apply
@@ -217,9 +218,9 @@ export class ObjectTable<Value> implements Table<Value> {
   readonly #prefixes = new Map<string, Prefix<Value>>();
   readonly #footprints = new FootprintTotals();
   readonly #kind: ObjectCodec<Value>;
-  readonly #cache: SlotCache;
+  readonly #cache: TableCache;
 
-  constructor(kind: ObjectCodec<Value>, cache: SlotCache) {
+  constructor(kind: ObjectCodec<Value>, cache: TableCache) {
     this.#kind = kind;
     this.#cache = cache;
   }
@@ -286,7 +287,7 @@ export class ObjectTable<Value> implements Table<Value> {
     const isString = length <= Math.max(SMALL_BYTES, leastHeapBytes / TREE_RATIO_MAX);
     const tree = isString ? undefined : treeOf(kind, kind.decode(prefix, key, bytes), length);
     const mayAppend =
-      tree === undefined && Pages.fits(key, length) && (found.items.size === 0 || !found.items.has(key));
+      tree === undefined && PackedSortedMap.fits(key, length) && (found.items.size === 0 || !found.items.has(key));
     if (mayAppend && found.pages.append(key, bytes)) {
       this.#footprints.addString(length, 1);
       found.addKey(key, true);
@@ -331,7 +332,7 @@ export class ObjectTable<Value> implements Table<Value> {
     };
   }
 
-  async hash(nextStep?: NextStep): Promise<number> {
+  async hash(nextStep?: StepScheduler): Promise<number> {
     let [sum, bytes] = [0, 0];
     for (const { prefix, key, value } of this.view()) {
       sum = (sum + this.#kind.hashEncoded(prefix, key, value)) | 0;

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { Pages } from "./pages.js";
+import { PackedSortedMap } from "./pages.js";
 
 /** The edges of printable ASCII and of the parts of an escape, and halves of surrogate pairs. */
 const UNITS = [0, 1, 0x1f, 0x20, 0x61, 0x7e, 0x7f, 0x80, 0xff, 0x3fff, 0x4000, 0xd83d, 0xde00, 0xe000, 0xffff];
 
 const hexOf = (bytes: Uint8Array | undefined) => bytes && Buffer.from(bytes).toString("hex");
 
-function listOf(view: ReturnType<Pages["view"]>): unknown[] {
+function listOf(view: ReturnType<PackedSortedMap["view"]>): unknown[] {
   const list: unknown[] = [];
   for (const page of view) for (const { key, value } of page) list.push([key, hexOf(value)]);
   return list;
@@ -18,7 +18,7 @@ function listOf(view: ReturnType<Pages["view"]>): unknown[] {
 
 for (const seed of seedsOf(2, 40)) {
   test(`seed ${seed}: they agree with a sorted Map, and a view ignores later changes`, () => {
-    const [random, pages, model] = [seededRandom(seed), new Pages(), new Map<string, string | undefined>()];
+    const [random, pages, model] = [seededRandom(seed), new PackedSortedMap(), new Map<string, string | undefined>()];
     const newKey = (): string => {
       const units = Array.from({ length: random.int(4) }, () => UNITS[random.int(UNITS.length)] ?? 0);
       return (random.int(4) === 0 ? "a common beginning " : "") + String.fromCharCode(...units);
@@ -36,7 +36,7 @@ for (const seed of seedsOf(2, 40)) {
         const key = round < 20 ? newKey() : (sorted[random.int(sorted.length + 1)] ?? "");
         assert.equal(hexOf(pages.get(key)), model.get(key));
         const value = Uint8Array.from({ length: random.int(random.int(2) === 0 ? 8 : 520) }, () => random.int(3) * 127);
-        if (random.int(10) < (round < 20 ? 2 : 9) || !Pages.fits(key, value.length)) {
+        if (random.int(10) < (round < 20 ? 2 : 9) || !PackedSortedMap.fits(key, value.length)) {
           pages.delete(key);
           model.delete(key);
         } else {
@@ -51,7 +51,7 @@ for (const seed of seedsOf(2, 40)) {
 }
 
 test("rising keys are appended, and can be read immediately", () => {
-  const pages = new Pages();
+  const pages = new PackedSortedMap();
   const keys = Array.from({ length: 5_000 }, (_, n) => `${n}`).sort();
   for (const key of keys) assert.ok(pages.append(key, Buffer.from(key.repeat(30))));
   for (const key of ["", "4999", "999"]) assert.equal(pages.append(key, Buffer.alloc(0)), false);
@@ -65,8 +65,8 @@ test("an entry of the largest size fits, and one more byte does not", () => {
     ["語", 506],
     ["k".repeat(509), 0],
   ] as const) {
-    assert.deepEqual([Pages.fits(key, bytes), Pages.fits(key, bytes + 1)], [true, false]);
-    const pages = new Pages();
+    assert.deepEqual([PackedSortedMap.fits(key, bytes), PackedSortedMap.fits(key, bytes + 1)], [true, false]);
+    const pages = new PackedSortedMap();
     for (const first of "bdac") pages.set(first + key.slice(1), Buffer.alloc(bytes, first));
     for (const first of "abcd") assert.equal(hexOf(pages.get(first + key.slice(1))), hexOf(Buffer.alloc(bytes, first)));
   }

@@ -39,7 +39,7 @@ interface Position {
 }
 
 /** A sorted map from string keys to small byte values. Its entries are packed into strings, called pages. */
-export class Pages {
+export class PackedSortedMap {
   readonly #pages = new SortedKeys();
   /** Scratch space for a page plus one entry. */
   #buffer: Buffer | undefined;

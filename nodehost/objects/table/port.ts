@@ -6,7 +6,7 @@
  * Invariant: values are never changed in place, so a view may share them with its table.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
-import type { NextStep } from "../../../shared/scheduling/sliced.js";
+import type { StepScheduler } from "../../../shared/scheduling/sliced.js";
 import type { MemoryUse } from "../../../shared/types/heap.js";
 
 /** One value of a table, with its prefix and key. */
@@ -45,7 +45,7 @@ export interface Table<Value> {
   /** Returns a point-in-time view of the table, which later changes do not affect. */
   view(): TableView;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
-  hash(nextStep?: NextStep): Promise<number>;
+  hash(nextStep?: StepScheduler): Promise<number>;
 }
 
 /** Tells a table how to hash, encode and measure its values. */

@@ -12,7 +12,7 @@
 import { createHash } from "node:crypto";
 import { crc32 } from "node:zlib";
 import type { Transaction } from "lmdb";
-import { crc32OfRange, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
+import { crc32OfRange, TABLE_CRC_BYTES_MAX } from "../../../shared/codec/crc32.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import { type CheckedLmdb, Prefetcher, withReadAhead } from "../../lmdb/index.js";
@@ -56,7 +56,7 @@ export function encodeRecordName(table: number, prefix: string, key: string): Bu
  * Splits names into prefix and key. Most names have the same prefix as the previous name. In that case the prefix is
  * not decoded again.
  */
-export class NameReader {
+export class RecordNameReader {
   prefix = "";
   /** The bytes of the previous name that precede its key: the table number, the prefix and the separator. */
   #start: readonly number[] | undefined;
@@ -109,7 +109,7 @@ function asciiOf(bytes: Buffer, start: number, end: number): string | undefined 
 }
 
 function checksumOf(key: Buffer, value: Buffer): number {
-  const ofKey = key.length <= SHORT_CRC_BYTES ? crc32OfRange(key, 0, key.length) : crc32(key);
+  const ofKey = key.length <= TABLE_CRC_BYTES_MAX ? crc32OfRange(key, 0, key.length) : crc32(key);
   return crc32(value.subarray(4), ofKey);
 }
 
@@ -123,7 +123,7 @@ function keyOf(name: Buffer): Buffer {
 export type CorruptionHandler = (error: OpError) => OpError;
 
 /** Reads and writes the entries of a store's tables as checksummed LMDB records. */
-export class Records {
+export class LmdbRecordStore {
   readonly #lmdb: CheckedLmdb;
   readonly #onDamage: CorruptionHandler;
   readonly #prefetcher: Prefetcher;

@@ -45,15 +45,15 @@ const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2;
 const TIDY = { calls: 600, bytes: 8 * 1024 * 1024 };
 
 /** A cache entry ("slot") for one key of a table. It holds the decoded value, or records that the key is absent. */
-export abstract class CachedSlot {
+export abstract class TableCacheEntry {
   abstract readonly key: string;
   /** The number of recent accesses. The table increments it, and the cache resets it. */
   uses = 0;
   /** `bytes` and the fields below it belong to the cache. */
   bytes = 0;
   queue: Queue | undefined = undefined;
-  older: CachedSlot | undefined = undefined;
-  newer: CachedSlot | undefined = undefined;
+  older: TableCacheEntry | undefined = undefined;
+  newer: TableCacheEntry | undefined = undefined;
 
   /** Estimates the memory that evicting this slot would free. This may take as long as decoding the value. */
   abstract weigh(): number;
@@ -62,12 +62,12 @@ export abstract class CachedSlot {
 }
 
 class Queue {
-  oldest: CachedSlot | undefined;
-  newest: CachedSlot | undefined;
+  oldest: TableCacheEntry | undefined;
+  newest: TableCacheEntry | undefined;
   length = 0;
   bytes = 0;
 
-  push(slot: CachedSlot, bytes: number): void {
+  push(slot: TableCacheEntry, bytes: number): void {
     slot.queue = this;
     slot.bytes = bytes;
     slot.older = this.newest;
@@ -82,7 +82,7 @@ class Queue {
    * Unlinks a slot. Its own links are cleared too, because a dead slot in V8's old generation would otherwise keep
    * young slots alive.
    */
-  remove(slot: CachedSlot): void {
+  remove(slot: TableCacheEntry): void {
     const { older, newer } = slot;
     if (older === undefined) this.oldest = newer;
     else older.newer = newer;
@@ -94,7 +94,7 @@ class Queue {
   }
 }
 
-export class SlotCache {
+export class TableCache {
   /** The memory budget of the cache. If it shrinks, `add` and `tidy` evict the excess in small steps. */
   bytesMax: number;
   readonly boundBytes: number;
@@ -122,7 +122,7 @@ export class SlotCache {
    * `roughBytes` instead of `weigh()`. `wasKept` means that the slot was in the main cache before, and only left it to
    * be changed.
    */
-  add(slot: CachedSlot, roughBytes: number, wasKept = false): void {
+  add(slot: TableCacheEntry, roughBytes: number, wasKept = false): void {
     const trial = this.#trial;
     const before = this.bytes;
     const isKept =
@@ -139,7 +139,7 @@ export class SlotCache {
   }
 
   /** Measures a cached slot again after its value has grown or shrunk, and evicts other slots if necessary. */
-  reweigh(slot: CachedSlot): void {
+  reweigh(slot: TableCacheEntry): void {
     const before = this.bytes;
     this.delete(slot);
     this.#kept.push(slot, slot.weigh());
@@ -147,14 +147,14 @@ export class SlotCache {
   }
 
   /** Records that the slot has freed part of its memory. */
-  lighten(slot: CachedSlot, bytes: number): void {
+  lighten(slot: TableCacheEntry, bytes: number): void {
     const freed = Math.min(bytes, slot.bytes);
     slot.bytes -= freed;
     if (slot.queue !== undefined) slot.queue.bytes -= freed;
   }
 
   /** Removes a slot. Returns true if it was in the main cache, not in the trial queue. */
-  delete(slot: CachedSlot): boolean {
+  delete(slot: TableCacheEntry): boolean {
     const { queue } = slot;
     queue?.remove(slot);
     return queue === this.#kept;
@@ -192,7 +192,7 @@ export class SlotCache {
    * that slot was in the cache before and only left it to be changed, so adding it again does not count as a second use
    * of the key.
    */
-  #wasSeenRecently({ key, bytes }: CachedSlot): boolean {
+  #wasSeenRecently({ key, bytes }: TableCacheEntry): boolean {
     if (bytes > 0) return false;
     let hash = 0;
     for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key.charCodeAt(i), 0x01000193);
@@ -204,7 +204,7 @@ export class SlotCache {
     return (bits & bit) !== 0;
   }
 
-  #endTrial(slot: CachedSlot): void {
+  #endTrial(slot: TableCacheEntry): void {
     this.#choice = (this.#choice + GOLDEN_RATIO) % 1;
     const isHot = slot.uses >= (slot.bytes < LARGE_BYTES ? HOT_USES : 1);
     const isKept = isHot || this.#choice < KEPT_SHARE || (this.#hasCapacity(slot.bytes) && this.#takesAny(slot.bytes));
@@ -217,13 +217,13 @@ export class SlotCache {
     this.#kept.push(slot, slot.weigh());
   }
 
-  #evictDownTo(bytes: number, spared?: CachedSlot): void {
+  #evictDownTo(bytes: number, spared?: TableCacheEntry): void {
     const kept = this.#kept;
     const least = spared?.queue === kept ? 1 : 0;
     while (kept.length > least && (this.bytes > bytes || kept.length > KEPT_SLOTS_MAX)) this.#advanceClock(spared);
   }
 
-  #advanceClock(spared?: CachedSlot): void {
+  #advanceClock(spared?: TableCacheEntry): void {
     const slot = this.#kept.oldest;
     if (slot === undefined) return;
     if (slot.uses === 0 && slot !== spared) {
@@ -235,7 +235,7 @@ export class SlotCache {
     this.#kept.push(slot, slot.bytes);
   }
 
-  #evict(slot: CachedSlot): void {
+  #evict(slot: TableCacheEntry): void {
     slot.queue?.remove(slot);
     slot.evict();
   }

@@ -8,7 +8,7 @@ import { DiskStore } from "./disk-store.js";
 import { ObjectTable } from "./object-table.js";
 import { type Entry, latin1Of, type Table } from "./port.js";
 import { RowTable } from "./row-table.js";
-import { SlotCache } from "./slot-cache.js";
+import { TableCache } from "./slot-cache.js";
 
 interface Opened {
   table(): Table<string>;
@@ -23,7 +23,7 @@ function inMemory(table: Table<string>): Opened {
 /** Changes continue during a write, and sometimes the table is opened again. */
 async function onDisk(t: TestContext): Promise<Opened> {
   const directory = await tempDir();
-  const open = () => DiskStore.open(directory, new SlotCache(50_000), () => assert.fail("damaged"));
+  const open = () => DiskStore.open(directory, new TableCache(50_000), () => assert.fail("damaged"));
   let store = await open();
   let table = store.table(ROW_CODEC);
   let writing = Promise.resolve();
@@ -45,7 +45,7 @@ const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
   "of objects in memory": () => {
     const hashEncoded = (prefix: string, key: string, bytes: Uint8Array) =>
       ROW_CODEC.hash(prefix, key, latin1Of(bytes));
-    return inMemory(new ObjectTable({ ...ROW_CODEC, hashEncoded }, new SlotCache(50_000)));
+    return inMemory(new ObjectTable({ ...ROW_CODEC, hashEncoded }, new TableCache(50_000)));
   },
   "on disk": onDisk,
 };

@@ -10,16 +10,16 @@
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { DeliveryReceipt } from "../../../shared/objects/operations.js";
-import { type BackpressureTarget, type Delay, operationCall } from "../../../shared/objects/operations.js";
+import { type BackpressureTarget, type Delay, encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { overloadedTargetReason, SenderKind } from "../run/backpressure.js";
 import { mayRun } from "../run/gate.js";
 import { heapHint, OUTBOX_BUDGET_FACTOR } from "../run/heap-budgets.js";
-import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
+import { deliveredEntry, messagesEntry, rewindReceivedNumberEntry } from "../state/entry.js";
 import { type SentMessage, sentAtMs } from "../state/outbox.js";
 import { type Envelope, TaskKind } from "../state/task.js";
 import { taskSizeBytes } from "../state/task-store.js";
@@ -214,14 +214,14 @@ export class OutboxSender {
       // The target has seen a higher message number than this shard has ever sent. So this shard was restored from a
       // backup, and the target has ignored the batch. Rewind the target's number, but only to `inherited`, the last
       // number from before this replica became the runner: the target got the messages up to there before the restore.
-      await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
+      await this.#deliver(link.target, rewindReceivedNumberEntry(shardId, last, inherited));
       return 0;
     }
     // The target's last message number is still below the end of this batch, so keep the batch and send it again. This
     // happens if the target has ignored the batch, and a rewind that was requested before the last `reset` has then
     // lowered the target's message number.
     if (last !== 0 && last < (batch.at(-1)?.number ?? 0)) return 0;
-    await commit(this.#replica, deliveredEntry(batch));
+    await commitEntry(this.#replica, deliveredEntry(batch));
     link.queue.splice(0, batch.length);
     link.bytes -= bytes;
     return 0;
@@ -240,7 +240,7 @@ export class OutboxSender {
   async #deliver(target: ShardId, entry: Uint8Array): Promise<DeliveryReceipt> {
     const { shardId, peers } = this.#replica;
     if (target === shardId) return await this.#inbox.deliver(entry);
-    const { value } = await peers.call(operationCall(target, "deliver", entry), INTERNAL_REQUEST_OPTIONS);
+    const { value } = await peers.call(encodeShardOperationCall(target, "deliver", entry), INTERNAL_REQUEST_OPTIONS);
     return decodeValue(value) as DeliveryReceipt;
   }
 }

@@ -25,14 +25,14 @@ import type { TimerHandle } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import type { EffectHost } from "../run/effect-host.js";
-import { activityOfTask, isAwaitedVersionAvailable, objectVersionBlockReason } from "../run/gate.js";
-import { commit, type ReplicaPort } from "../run/replica-port.js";
+import type { EffectLimiter } from "../run/effect-host.js";
+import { activityOfTask, isAwaitedVersionAvailable, objectTooNewReason } from "../run/gate.js";
+import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import {
   dueExpiryOf,
   type Expiry,
   expiryOf,
-  fireNamedEntry,
+  fireNamedTimersEntry,
   type ObjectName,
   type TimerName,
 } from "../state/expiry.js";
@@ -87,7 +87,7 @@ interface Step {
 export class Expirer {
   listener: ExpirerListener | undefined;
   readonly #replica: ReplicaPort;
-  readonly #host: Pick<EffectHost, "options" | "takeLogLine">;
+  readonly #host: Pick<EffectLimiter, "options" | "takeLogLine">;
   readonly #effects: OverdueEffects;
   readonly #objects = new Map<string, Expiring>();
   /** The expired objects that calls are waiting for. */
@@ -101,7 +101,7 @@ export class Expirer {
   readonly #polled = new Map<Expiring, (step: Step) => boolean>();
   #unfired: TimerName[] = [];
 
-  constructor(replica: ReplicaPort, host: EffectHost) {
+  constructor(replica: ReplicaPort, host: EffectLimiter) {
     this.#replica = replica;
     this.#host = host;
     this.#effects = new OverdueEffects(replica);
@@ -145,7 +145,7 @@ export class Expirer {
 
   #isTooNew(stored: StoredObject | undefined): boolean {
     const definition = stored && this.#replica.machine.definitions.get(stored.type);
-    return definition !== undefined && objectVersionBlockReason("expiry", stored, definition) !== undefined;
+    return definition !== undefined && objectTooNewReason("expiry", stored, definition) !== undefined;
   }
 
   /** Gives an expired object's overdue tasks priority over those of other objects. */
@@ -219,7 +219,7 @@ export class Expirer {
     const timers = this.#unfired.splice(0);
     const entries: Promise<unknown>[] = [];
     for (let at = 0; at < timers.length; at += ENTRY_TIMERS)
-      entries.push(commit(this.#replica, fireNamedEntry(now, timers.slice(at, at + ENTRY_TIMERS))));
+      entries.push(commitEntry(this.#replica, fireNamedTimersEntry(now, timers.slice(at, at + ENTRY_TIMERS))));
     return entries.length === 0 ? undefined : Promise.all(entries);
   }
 

@@ -6,9 +6,9 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { type ErrorCode, isOpError } from "../../../shared/errors.js";
 import type { EffectCallOrigin } from "../../../shared/objects/message.js";
-import { operationCall } from "../../../shared/objects/operations.js";
+import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { conditionBlocks, expiredWaitMessage, type GatedActivity } from "../run/gate.js";
+import { type ActivityKind, conditionBlocks, expiredWaitMessage } from "../run/gate.js";
 import { INTERNAL_REQUEST_OPTIONS, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { WaitingCalls } from "../run/waits.js";
@@ -68,12 +68,12 @@ export class ExpiryWaits {
    * True if the object has expired, and this kind of activity must therefore wait (run/gate.ts) until the object is
    * removed or its expiry is postponed.
    */
-  blocks(work: GatedActivity, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {
+  blocks(work: ActivityKind, stored: StoredObject | undefined, now: number, origin?: EffectCallOrigin): boolean {
     return conditionBlocks("expired", work) && this.#expirer.hasExpired(stored, now, origin);
   }
 
   /** Like `blocks`, at the current time. */
-  blocksNow(work: GatedActivity, { type, key, origin }: CallTarget): boolean {
+  blocksNow(work: ActivityKind, { type, key, origin }: CallTarget): boolean {
     return this.isNeeded && this.blocks(work, this.#replica.machine.find(type, key), shardTime(this.#replica), origin);
   }
 
@@ -103,7 +103,7 @@ export class ExpiryWaits {
    * Waits until an expired object is removed or its expiry is postponed, and this replica has applied that. Returns
    * undefined if there is no need to wait. Rejects with an OpError.
    */
-  wait(work: GatedActivity, object: CallTarget, options: CallOptions): Promise<unknown> | undefined {
+  wait(work: ActivityKind, object: CallTarget, options: CallOptions): Promise<unknown> | undefined {
     if (!this.isNeeded) return undefined;
     this.#replica.checkReadable();
     if (!this.blocksNow(work, object)) return undefined;
@@ -146,7 +146,7 @@ export class ExpiryWaits {
     const { type, key } = object;
     object.askMs = Number.POSITIVE_INFINITY;
     try {
-      await peers.call(operationCall(shardId, "expire", { type, key }), INTERNAL_REQUEST_OPTIONS);
+      await peers.call(encodeShardOperationCall(shardId, "expire", { type, key }), INTERNAL_REQUEST_OPTIONS);
       await this.#replica.readPoint(INTERNAL_REQUEST_OPTIONS);
     } catch {
       // Ignore the error, and ask again later. The calls still resume when the removal is applied here, or they time

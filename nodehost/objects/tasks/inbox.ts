@@ -5,18 +5,18 @@
  */
 
 import { OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/input/arguments.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
 import type { BackpressureTarget, DeliveryReceipt } from "../../../shared/objects/operations.js";
 import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { type BlockedTasks, pickOverloadedTargets, SenderKind } from "../run/backpressure.js";
 import { mayRun, splitRefusalError } from "../run/gate.js";
 import { heapHint } from "../run/heap-budgets.js";
-import { commit, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { EntryKind, holdEntry, LEVEL_4, readKind } from "../state/entry.js";
-import { activeHold, BackupHoldState } from "../state/holds.js";
+import { commitEntry, ensureFeatureLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { backupHoldEntry, EntryKind, LEVEL_4, readEntryKind } from "../state/entry.js";
+import { activeBackupHold, BackupHoldState } from "../state/holds.js";
 import { BACKUP_HOLD_RESULT } from "../state/machine.js";
-import { readSent, readSentEnvelope } from "../state/outbox.js";
+import { readSentEnvelope, readSentPlainMessage } from "../state/outbox.js";
 import { acceptsMessagesFrom } from "../state/split.js";
 import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
@@ -51,19 +51,19 @@ export class Inbox {
   async deliver(entry: Uint8Array): Promise<DeliveryReceipt> {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
-    const kind = readKind(r);
+    const kind = readEntryKind(r);
     // The sending shard may have raised its feature level before this shard has, so raise it here too.
     if (kind === EntryKind.Envelopes) await ensureFeatureLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
-      throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
+      throw invalidArgument(`a delivery must hold messages, but is an entry of kind ${kind}`);
     if (!shardSupports(machine.level, "provenance") && needsLevel4(entry))
       await ensureFeatureLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     // This check only avoids proposing an entry that would be refused. The state machine makes the real decision, and
-    // `commit` throws if it refuses.
+    // `commitEntry` throws if it refuses.
     if (!mayRun("delivery", machine) && !acceptsMessagesFrom(machine.split, from))
       throw splitRefusalError(this.#replica);
-    if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
+    if (kind === EntryKind.Rewind) await commitEntry(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
     const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
     return { closed: this.closed(), last };
@@ -114,10 +114,13 @@ export class Inbox {
     // never drain. It accepts only the messages that it has sent to itself, which just move from its outbox to its
     // inbox and need no extra space.
     if (mayRun("delivery", machine)) this.#throwIfFull();
-    const hold = activeHold(machine.holds);
+    const hold = activeBackupHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
-    if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: BackupHoldState.Broken }));
-    if ((hold !== undefined && !isOver) || (await commit(this.#replica, entry)).value === BACKUP_HOLD_RESULT.value) {
+    if (isOver) await commitEntry(this.#replica, backupHoldEntry({ ...hold, state: BackupHoldState.Broken }));
+    if (
+      (hold !== undefined && !isOver) ||
+      (await commitEntry(this.#replica, entry)).value === BACKUP_HOLD_RESULT.value
+    ) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
     }
   }
@@ -125,10 +128,10 @@ export class Inbox {
 
 function needsLevel4(entry: Uint8Array): boolean {
   const r = new ValueReader(entry);
-  const kind = readKind(r);
+  const kind = readEntryKind(r);
   if (kind === EntryKind.Rewind) return false;
   r.varint();
-  const messages = r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope);
+  const messages = r.items(kind === EntryKind.Messages ? readSentPlainMessage : readSentEnvelope);
   return messages.some(
     (one) =>
       one.provenance !== undefined ||

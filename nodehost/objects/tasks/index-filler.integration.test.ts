@@ -8,13 +8,13 @@ import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../../objects.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { versionsOf } from "../run/declarations.js";
-import { declareEntry, indexPageEntry, recountEntry } from "../state/data-changes.js";
-import { levelEntry, versionsEntry } from "../state/entry.js";
+import { typeAndIndexVersionsOf } from "../run/declarations.js";
+import { indexDeclareEntry, indexPageEntry, recountVersionsEntry } from "../state/data-changes.js";
+import { featureLevelEntry, versionsEntry } from "../state/entry.js";
 import { indexKeyPrefix } from "../state/index-sets.js";
 import { indexStatusOf } from "../state/index-status.js";
 import { ObjectMachine } from "../state/machine.js";
-import { encodeEntry, StateChange } from "../state/outcome.js";
+import { encodeOutcomesEntry, StateChange } from "../state/outcome.js";
 
 interface State {
   name: string;
@@ -234,7 +234,7 @@ test("find mixes versions neither between shards nor between pages", async () =>
 test("an index stays as it is while another replica announces its older version", async () => {
   const old = userOf(1, { name: { version: 1, value: name } });
   const shards = await shardsWith(old, 3);
-  const cmd = versionsEntry(2, versionsOf(new Map([["user", old]])));
+  const cmd = versionsEntry(2, typeAndIndexVersionsOf(new Map([["user", old]])));
   shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
   await release(shards, userOf(1, { name: { version: 2, value: lower } }));
   assert.equal(await count(shards, "name", { equals: "Ann" }), 3);
@@ -259,21 +259,23 @@ function outcome(key: string, revision: number, version: number, values?: string
     { name: "c", isCleared: false, last: 0, staged: undefined, rows: [[`s${version}`, "\u0001"] as const] },
   ];
   const data = { isReset: false, collections, indexed: values && { version, names: ["i"], versions: [7], values } };
-  return encodeEntry(1, [{ type: "t", key, revision, version, calls: [], tasks: [], sent: [], data, ...state }]);
+  return encodeOutcomesEntry(1, [
+    { type: "t", key, revision, version, calls: [], tasks: [], sent: [], data, ...state },
+  ]);
 }
 
 const ENTRIES = [
-  levelEntry(3),
+  featureLevelEntry(3),
   outcome("a", 0, 2),
   outcome("b", 0, 2),
-  levelEntry(4),
-  declareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
+  featureLevelEntry(4),
+  indexDeclareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
   outcome("a", 2, 3, ["snew\u0000"]),
   indexPageEntry({
     ...{ type: "t", starts: [indexKeyPrefix(3, 0)], step: { from: "", next: "" } },
     objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, values: ["!why"] })),
   }),
-  recountEntry("t"),
+  recountVersionsEntry("t"),
 ];
 
 /** The last four entries, and the hash of the state. What is stored must stay readable: change these only with a new level. */

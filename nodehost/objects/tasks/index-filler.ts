@@ -5,20 +5,20 @@
  * it, or if a newer version has written it.
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { justAfter } from "../../../shared/objects/order.js";
+import { successorKey } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, stateOf } from "../run/application.js";
-import { checksumsOf, declarationOf } from "../run/declarations.js";
-import { objectVersionBlockReason } from "../run/gate.js";
+import { type Application, stateForDefinition } from "../run/application.js";
+import { indexDeclarationOf, indexSourceChecksumsOf } from "../run/declarations.js";
+import { objectTooNewReason } from "../run/gate.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import {
-  declareEntry,
   INDEX_FAILURE_MARKER,
   type IndexPage,
+  indexDeclareEntry,
   indexPageEntry,
   legacyIndexBuildEntry,
 } from "../state/data-changes.js";
-import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
+import { type IndexSet, isSameIndex, matchesIndexDeclaration, type StoredIndex } from "../state/index-sets.js";
 import { supersedesIndexes } from "../state/shard-data.js";
 
 /** A page of an index build ends when it reaches any of these limits. */
@@ -75,12 +75,12 @@ export class IndexBuilder {
 
   #declare(definition: ObjectDefinition): IndexBuildStep | undefined {
     const { name: type, version } = definition;
-    const declaration = declarationOf(definition, this.#replica.machine.level);
-    const checksums = checksumsOf(definition, declaration);
+    const declaration = indexDeclarationOf(definition, this.#replica.machine.level);
+    const checksums = indexSourceChecksumsOf(definition, declaration);
     const set = this.#setOf(definition);
     const { indexes = [] } = set ?? {};
     const isKnown = (set?.version ?? version) === version && indexes.every((one, at) => one.checksum === checksums[at]);
-    if (isKnown && isDeclared(declaration, set)) return undefined;
+    if (isKnown && matchesIndexDeclaration(declaration, set)) return undefined;
     for (const index of indexes) {
       const at = declaration.names.indexOf(index.name);
       if (!isSameIndex(declaration, at, index) || [0, checksums[at]].includes(index.checksum)) continue;
@@ -89,7 +89,7 @@ export class IndexBuilder {
       const remedy = "if it returns other values now, raise that version, or find will mix old and new values";
       this.#application.warnings.once(what, "index", `${problem}: ${remedy}`);
     }
-    return { entry: declareEntry({ type, ...declaration, checksums }) };
+    return { entry: indexDeclareEntry({ type, ...declaration, checksums }) };
   }
 
   /** Builds the next page of index values. It covers all indexes whose build has progressed to the same object key. */
@@ -128,7 +128,7 @@ export class IndexBuilder {
     const { data, written, level } = this.#replica.machine;
     const { name: type, version } = definition;
     if (version < (written.get(type) ?? 0)) return undefined;
-    const declared = { type, ...declarationOf(definition, level) };
+    const declared = { type, ...indexDeclarationOf(definition, level) };
     const state = data.indexes.get(type);
     if (supersedesIndexes(declared, state))
       return { entry: legacyIndexBuildEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
@@ -164,9 +164,9 @@ export class IndexBuilder {
     let chars = 0;
     for (const key of keys) {
       const stored = machine.find(definition.name, key);
-      const state = () => stateOf(stored, definition, machine.level);
+      const state = () => stateForDefinition(stored, definition, machine.level);
       const values =
-        objectVersionBlockReason("upkeep", stored, definition) === undefined
+        objectTooNewReason("upkeep", stored, definition) === undefined
           ? this.#application.indexValues(definition, { key, state, reports }, names)
           : names.map(() => `${INDEX_FAILURE_MARKER}the newer version ${stored?.version} wrote it`);
       objects.push({ key, revision: stored?.revision ?? 0, values });
@@ -174,7 +174,7 @@ export class IndexBuilder {
       if (chars >= PAGE.chars || env.now() > endMs) break;
     }
     const isLast = objects.length === keys.length && keys.length < PAGE.objects;
-    return { objects, next: isLast ? "" : justAfter(objects.at(-1)?.key ?? "") };
+    return { objects, next: isLast ? "" : successorKey(objects.at(-1)?.key ?? "") };
   }
 
   #setOf({ name }: ObjectDefinition): IndexSet | undefined {

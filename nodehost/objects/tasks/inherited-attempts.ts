@@ -6,25 +6,28 @@
  * A task id of the parent exists in at most one of its descendants. The descendants assign only higher ids to their own
  * tasks. So every child receives the whole batch, and applies its own part.
  */
-import { invalid } from "../../../shared/input/arguments.js";
-import { createOperationCaller } from "../../../shared/objects/operations.js";
-import type { InheritedAttempts } from "../../../shared/objects/split.js";
+import { invalidArgument } from "../../../shared/input/arguments.js";
+import { createShardOperationCaller } from "../../../shared/objects/operations.js";
+import type { ForwardedAttemptsResult } from "../../../shared/objects/split.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { verdictOf } from "../run/gate.js";
-import { commit, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../run/replica-port.js";
-import { EntryKind, readKind } from "../state/entry.js";
+import { activityVerdictOf } from "../run/gate.js";
+import { commitEntry, INTERNAL_REQUEST_OPTIONS, type ReplicaPort } from "../run/replica-port.js";
+import { EntryKind, readEntryKind } from "../state/entry.js";
 import { isInheritedReplicaId, toInheritedReplicaId } from "../state/split.js";
 import { isEffect } from "../state/task.js";
-import { type AttemptBatch, type Claim, effectsEntry, readAttemptBatch } from "../state/task-changes.js";
+import { type AttemptBatch, type AttemptClaim, encodeEffectsEntry, readAttemptBatch } from "../state/task-changes.js";
 
 /**
  * Sends a batch of effect attempts from a replica of a split shard to both children. The batch has claims, which the
  * replica repeats as heartbeats of its running attempts, and reports of how attempts ended. Rejects if a child does not
  * answer, but only after the call to the other child has settled.
  */
-export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch): Promise<InheritedAttempts> {
-  const entry = effectsEntry({
+export async function sendAttemptsToChildShards(
+  replica: ReplicaPort,
+  batch: AttemptBatch,
+): Promise<ForwardedAttemptsResult> {
+  const entry = encodeEffectsEntry({
     replicaId: toInheritedReplicaId(batch.replicaId),
     claims: batch.claims,
     reports: batch.reports.map((one) => ({
@@ -32,7 +35,7 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
       requeuedBy: one.requeuedBy && toInheritedReplicaId(one.requeuedBy),
     })),
   });
-  const operate = createOperationCaller((call) => replica.peers.call(call, INTERNAL_REQUEST_OPTIONS));
+  const operate = createShardOperationCaller((call) => replica.peers.call(call, INTERNAL_REQUEST_OPTIONS));
   const sent = replica.machine.split.children.map(({ shardId }) => operate(shardId, "attempts", entry));
   await Promise.allSettled(sent);
   const answers = await Promise.all(sent);
@@ -46,17 +49,17 @@ export async function sendToChildren(replica: ReplicaPort, batch: AttemptBatch):
 export async function handleInheritedAttempts(
   entry: Uint8Array,
   { replica, options }: { readonly replica: ReplicaPort; readonly options: CallOptions },
-): Promise<InheritedAttempts> {
+): Promise<ForwardedAttemptsResult> {
   const { machine } = replica;
   const r = new ValueReader(entry);
-  const batch = readKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
+  const batch = readEntryKind(r) === EntryKind.Effects ? readAttemptBatch(r) : undefined;
   if (batch === undefined || !isInheritedReplicaId(batch.replicaId))
-    throw invalid("attempts must be those of an ancestor");
-  const verdict = verdictOf("effect", machine);
-  if (verdict === "forwarded") return await sendToChildren(replica, batch);
+    throw invalidArgument("attempts must be those of an ancestor");
+  const verdict = activityVerdictOf("effect", machine);
+  if (verdict === "forwarded") return await sendAttemptsToChildShards(replica, batch);
   const { replicaId } = batch;
-  const isHere = ({ id }: Claim): boolean => machine.tasks.all.has(id);
-  const holds = ({ id, attempt }: Claim): boolean => {
+  const isHere = ({ id }: AttemptClaim): boolean => machine.tasks.all.has(id);
+  const holds = ({ id, attempt }: AttemptClaim): boolean => {
     const task = machine.tasks.all.get(id);
     return task !== undefined && isEffect(task) && task.attempts === attempt && task.runner === replicaId;
   };
@@ -64,6 +67,6 @@ export async function handleInheritedAttempts(
   const running = claims.map(({ id }) => id);
   if (claims.length + reports.length === 0) return { isApplied: true, running };
   if (verdict === "waits") return { isApplied: false, running };
-  await commit(replica, effectsEntry({ replicaId, claims, reports }), options.timeoutMs);
+  await commitEntry(replica, encodeEffectsEntry({ replicaId, claims, reports }), options.timeoutMs);
   return { isApplied: true, running };
 }

@@ -13,9 +13,9 @@ import { shardSupports } from "../../../shared/types/features.js";
 import type { Application } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { conditionBlocks, mayRun } from "../run/gate.js";
-import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { recountEntry, sweepEntry } from "../state/data-changes.js";
+import { recountVersionsEntry, sweepRowsEntry } from "../state/data-changes.js";
 import { IndexBuilder } from "./index-filler.js";
 
 /**
@@ -31,7 +31,7 @@ const STAGED_PER_ENTRY = 1_000;
  * The background job that maintains a shard's data: it builds indexes, counts objects by version, and removes
  * unreferenced and abandoned rows.
  */
-export class Maintenance {
+export class ShardMaintenanceJob {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
   readonly #filler: IndexBuilder;
@@ -63,10 +63,10 @@ export class Maintenance {
     const abandoned = this.#abandoned();
     const sweeps = abandoned.length > 0 || data.hasGarbage;
     const [uncounted] = data.versionCounts.uncounted;
-    if (fill?.entry !== undefined) await commit(this.#replica, fill.entry);
+    if (fill?.entry !== undefined) await commitEntry(this.#replica, fill.entry);
     fill?.onDone?.();
-    if (uncounted !== undefined) await commit(this.#replica, recountEntry(uncounted));
-    if (sweeps) await commit(this.#replica, sweepEntry(abandoned));
+    if (uncounted !== undefined) await commitEntry(this.#replica, recountVersionsEntry(uncounted));
+    if (sweeps) await commitEntry(this.#replica, sweepRowsEntry(abandoned));
     if (fill !== undefined || uncounted !== undefined || sweeps) return 0;
     if (isFull) return FULL_POLL_MS;
     return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;

@@ -13,11 +13,11 @@ import type { BlockedTasks } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { Executor } from "../run/executor.js";
 import { activityOfTask, conditionBlocks, expiredWaitMessage, mayRun } from "../run/gate.js";
-import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { hasDueTimers } from "../state/expiry.js";
 import { isEffect, TaskKind } from "../state/task.js";
-import { fireEntry } from "../state/task-changes.js";
+import { encodeFireTimersEntry } from "../state/task-changes.js";
 import { isMessage, type Task } from "../state/task-store.js";
 import type { Expirer } from "./expirer.js";
 import { compareTasks, TaskHeap } from "./task-heap.js";
@@ -52,7 +52,7 @@ interface Heaps {
 }
 
 /** The task scheduler of one replica. On the runner, it hands the shard's due tasks to the executor. */
-export class Scheduler {
+export class TaskScheduler {
   readonly #replica: ReplicaPort;
   readonly #parts: TaskSchedulerDeps;
   readonly job: BackgroundJob;
@@ -169,7 +169,7 @@ export class Scheduler {
     const named = this.#parts.expirer.fire(now);
     if (this.#timerMs > now || this.#timerMs >= firstDueMs(timed)) return named;
     const isDue = this.#replica.machine.data.timers.hasDue(now);
-    return Promise.all([named, isDue && commit(this.#replica, fireEntry(now))]);
+    return Promise.all([named, isDue && commitEntry(this.#replica, encodeFireTimersEntry(now))]);
   }
 
   #currentHeaps(now: number): Heaps {

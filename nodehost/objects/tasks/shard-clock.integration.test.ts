@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
-import { type ObjectShardStatus, operationCall } from "../../../shared/objects/operations.js";
+import { encodeShardOperationCall, type ObjectShardStatus } from "../../../shared/objects/operations.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { SimObjects, shardOf } from "../../../test/sim/hosts/sim-objects.js";
 
@@ -47,7 +47,7 @@ test("an idle shard that is ahead runs its alarms, and keeps its time over a res
   await world.run(20_000);
   const beforeMs = await world.until(ask("now", [], 1));
   assert.ok(beforeMs >= startMs + 26_000, `queries see ${beforeMs - startMs} ms of 30 s`);
-  const called = cluster.host(0).objects?.call(operationCall(shardOf("a"), "status", undefined));
+  const called = cluster.host(0).objects?.call(encodeShardOperationCall(shardOf("a"), "status", undefined));
   const status = unwrapAnswer(await world.until(called ?? assert.fail())) as ObjectShardStatus;
   assert.ok(Math.abs((status.aheadMs ?? 0) - (AHEAD_MS - 3_000)) < 2_000, `${status.aheadMs} ms ahead`);
   for (const number of [0, 1, 2]) cluster.crash(number);

@@ -7,12 +7,12 @@
  * and each command sees a time at or after that of all earlier commands, whichever host ran them.
  */
 
-import { AHEAD_CLOCK_RATE } from "../../../shared/types/object-reports.js";
+import { SHARD_CLOCK_RATE_WHILE_AHEAD } from "../../../shared/types/object-reports.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { mayRun } from "../run/gate.js";
-import { commit, type ReplicaPort } from "../run/replica-port.js";
+import { commitEntry, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { encodeEntry } from "../state/outcome.js";
+import { encodeOutcomesEntry } from "../state/outcome.js";
 
 /**
  * While a shard's time is ahead of the hosts, the runner commits that time at this interval. Queries and the next
@@ -46,8 +46,8 @@ export class ShardClock {
   readonly #election: Pick<RunnerElection, "isRunner">;
   readonly job: BackgroundJob;
   /**
-   * The shard's slow clock. It starts from the highest committed time, and advances at `AHEAD_CLOCK_RATE`, a little
-   * slower than real time. This is its value at the moment `#readMs` of the monotonic clock.
+   * The shard's slow clock. It starts from the highest committed time, and advances at `SHARD_CLOCK_RATE_WHILE_AHEAD`,
+   * a little slower than real time. This is its value at the moment `#readMs` of the monotonic clock.
    */
   #slowMs = 0;
   #readMs: number;
@@ -68,7 +68,10 @@ export class ShardClock {
   now(): number {
     const { env, machine } = this.#replica;
     const nowMs = env.now();
-    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + AHEAD_CLOCK_RATE * (nowMs - this.#readMs));
+    this.#slowMs = Math.max(
+      machine.answers.timeMs,
+      this.#slowMs + SHARD_CLOCK_RATE_WHILE_AHEAD * (nowMs - this.#readMs),
+    );
     this.#readMs = nowMs;
     return Math.max(this.#replica.time(), Math.floor(this.#slowMs));
   }
@@ -86,7 +89,7 @@ export class ShardClock {
       const text = "the time of a shard's objects is ahead of the hosts, and runs slower until they have caught up";
       env.logger.warn({ shardId, aheadMs: ahead }, text);
     }
-    if (now - machine.answers.timeMs >= COMMIT_MS / 2) await commit(this.#replica, encodeEntry(now, []));
+    if (now - machine.answers.timeMs >= COMMIT_MS / 2) await commitEntry(this.#replica, encodeOutcomesEntry(now, []));
     return COMMIT_MS;
   }
 }

@@ -7,10 +7,10 @@
  */
 import type { Timers } from "../../../shared/env/env.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "../../../shared/files/port.js";
-import { type DiskAccess, failure, SimHandle, type SimOperationKind } from "./sim-handle.js";
+import { createSystemError, type SimDiskAccess, SimHandle, type SimOperationKind } from "./sim-handle.js";
 import {
-  applyNameChange,
-  type NameChange,
+  applyDirectoryEntryChange,
+  type DirectoryEntryChange,
   SIM_BLOCK_BYTES,
   SimDirectory,
   type SimEntry,
@@ -48,7 +48,7 @@ export interface SimDiskOptions {
 export class SimDisk implements Files {
   readonly #options: SimDiskOptions;
   #root = new SimDirectory();
-  #unsynced: NameChange[] = [];
+  #unsynced: DirectoryEntryChange[] = [];
   #mark = 0;
   #epoch = 0;
   #operations = 0;
@@ -96,7 +96,7 @@ export class SimDisk implements Files {
     const losses: SimLosses = { lostBlocks: 0, tornBlocks: 0, lostNames: 0 };
     this.kill();
     for (const change of this.#unsynced) {
-      if (random() < 0.5) applyNameChange(change, "durable");
+      if (random() < 0.5) applyDirectoryEntryChange(change, "durable");
       else losses.lostNames += 1;
     }
     this.#unsynced = [];
@@ -195,9 +195,10 @@ export class SimDisk implements Files {
     return this.#run("open", path, () => {
       const [directory, name] = this.#parent(path);
       const found = directory.names.get(name);
-      if (found instanceof SimDirectory) throw failure("EISDIR", path);
-      if (found !== undefined && options.create === true && options.exclusive === true) throw failure("EEXIST", path);
-      if (found === undefined && options.create !== true) throw failure("ENOENT", path);
+      if (found instanceof SimDirectory) throw createSystemError("EISDIR", path);
+      if (found !== undefined && options.create === true && options.exclusive === true)
+        throw createSystemError("EEXIST", path);
+      if (found === undefined && options.create !== true) throw createSystemError("ENOENT", path);
       const file = found ?? new SimFile();
       if (found === undefined) this.#change(directory, [{ directory, name, entry: file }]);
       return () => new SimHandle(this.#access(path, options), file);
@@ -209,7 +210,7 @@ export class SimDisk implements Files {
       let directory = this.#root;
       for (const name of split(path)) {
         const found = directory.names.get(name);
-        if (found instanceof SimFile) throw failure("EEXIST", path);
+        if (found instanceof SimFile) throw createSystemError("EEXIST", path);
         // Creating a directory syncs its parent, so earlier changes in the parent become durable too.
         if (found === undefined) this.#settleNames(directory, this.#mark);
         const next: SimDirectory = found ?? new SimDirectory();
@@ -242,7 +243,7 @@ export class SimDisk implements Files {
       const [source, sourceName] = this.#parent(from);
       const [target, targetName] = this.#parent(to);
       const entry = source.names.get(sourceName);
-      if (entry === undefined) throw failure("ENOENT", from);
+      if (entry === undefined) throw createSystemError("ENOENT", from);
       this.#release(target.names.get(targetName), entry);
       this.#change(target, [
         { directory: target, name: targetName, entry },
@@ -266,7 +267,7 @@ export class SimDisk implements Files {
   syncDirectory(path: string): Promise<void> {
     return this.#run("syncDirectory", path, () => {
       const directory = this.#find(path);
-      if (!(directory instanceof SimDirectory)) throw failure("ENOENT", path);
+      if (!(directory instanceof SimDirectory)) throw createSystemError("ENOENT", path);
       const mark = this.#mark;
       return () => this.#settleNames(directory, mark);
     });
@@ -278,7 +279,7 @@ export class SimDisk implements Files {
 
   space(path: string): Promise<DiskSpace> {
     return this.#run("read", path, () => {
-      if (this.#find(path) === undefined) throw failure("ENOENT", path);
+      if (this.#find(path) === undefined) throw createSystemError("ENOENT", path);
       const { usedBytes } = this;
       const freeBytes = Math.max(0, this.capacityBytes - usedBytes);
       return () => ({ freeBytes, sizeBytes: usedBytes + freeBytes });
@@ -286,12 +287,12 @@ export class SimDisk implements Files {
   }
 
   #settleNames(directory: SimDirectory, mark: number): void {
-    const done = (change: NameChange) => change.home === directory && change.mark <= mark;
-    for (const change of this.#unsynced) if (done(change)) applyNameChange(change, "durable");
+    const done = (change: DirectoryEntryChange) => change.home === directory && change.mark <= mark;
+    for (const change of this.#unsynced) if (done(change)) applyDirectoryEntryChange(change, "durable");
     this.#unsynced = this.#unsynced.filter((change) => !done(change));
   }
 
-  #access(path: string, options: OpenOptions): DiskAccess {
+  #access(path: string, options: OpenOptions): SimDiskAccess {
     const epoch = this.#epoch;
     return {
       path,
@@ -306,7 +307,7 @@ export class SimDisk implements Files {
         return this.#mark;
       },
       reserve: (blocks) => {
-        if ((this.#usedBlocks + blocks) * SIM_BLOCK_BYTES > this.capacityBytes) throw failure("ENOSPC", path);
+        if ((this.#usedBlocks + blocks) * SIM_BLOCK_BYTES > this.capacityBytes) throw createSystemError("ENOSPC", path);
         this.#usedBlocks += blocks;
       },
     };
@@ -332,10 +333,10 @@ export class SimDisk implements Files {
         if (timers !== undefined && delayMs > 0) timers.after(delayMs, now);
         else queueMicrotask(now);
       };
-      if (fault === "EIO" || fault === "ENOSPC") return settle(() => reject(failure(fault, path)));
+      if (fault === "EIO" || fault === "ENOSPC") return settle(() => reject(createSystemError(fault, path)));
       try {
         const finish = begin();
-        if (fault === "EIOAfter") return settle(() => reject(failure("EIO", path)));
+        if (fault === "EIOAfter") return settle(() => reject(createSystemError("EIO", path)));
         if (fault === "stop") this.#stop();
         if (fault === undefined) settle(() => resolve(finish()));
       } catch (error) {
@@ -349,10 +350,10 @@ export class SimDisk implements Files {
     this.#onStop?.();
   }
 
-  #change(home: SimDirectory, parts: NameChange["parts"]): void {
+  #change(home: SimDirectory, parts: DirectoryEntryChange["parts"]): void {
     this.#mark += 1;
     const change = { home, mark: this.#mark, parts };
-    applyNameChange(change, "names");
+    applyDirectoryEntryChange(change, "names");
     this.#unsynced.push(change);
   }
 
@@ -375,14 +376,14 @@ export class SimDisk implements Files {
   #file(path: string): SimFile {
     const entry = this.#find(path);
     if (entry instanceof SimFile) return entry;
-    throw failure("ENOENT", path);
+    throw createSystemError("ENOENT", path);
   }
 
   #parent(path: string): [SimDirectory, string] {
     const names = split(path);
     const name = names.pop();
     const directory = this.#find(names.join("/"));
-    if (name === undefined || !(directory instanceof SimDirectory)) throw failure("ENOENT", path);
+    if (name === undefined || !(directory instanceof SimDirectory)) throw createSystemError("ENOENT", path);
     return [directory, name];
   }
 }

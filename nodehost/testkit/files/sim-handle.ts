@@ -6,7 +6,7 @@ import type { SimFile } from "./sim-node.js";
 export type SimOperationKind = "open" | "read" | "write" | "sync" | "truncate" | "names" | "syncDirectory";
 
 /** The interface through which an open file (`SimHandle`) uses its simulated disk. */
-export interface DiskAccess {
+export interface SimDiskAccess {
   readonly path: string;
   readonly durable: boolean;
   readonly readOnly: boolean;
@@ -19,11 +19,11 @@ export interface DiskAccess {
 
 /** An open file on the simulated disk. */
 export class SimHandle implements FileHandle {
-  readonly #disk: DiskAccess;
+  readonly #disk: SimDiskAccess;
   readonly #file: SimFile;
   #closed = false;
 
-  constructor(disk: DiskAccess, file: SimFile) {
+  constructor(disk: SimDiskAccess, file: SimFile) {
     this.#disk = disk;
     this.#file = file;
   }
@@ -37,7 +37,7 @@ export class SimHandle implements FileHandle {
 
   write(bytes: Uint8Array, position: number): Promise<void> {
     const begin = (): (() => void) => {
-      if (this.#disk.readOnly) throw failure("EBADF", this.#disk.path);
+      if (this.#disk.readOnly) throw createSystemError("EBADF", this.#disk.path);
       this.#disk.reserve(this.#file.newBlocks(position, bytes.length));
       const mark = this.#disk.nextMark();
       this.#file.write(bytes, position, mark);
@@ -76,12 +76,12 @@ export class SimHandle implements FileHandle {
   }
 
   #operation<T>(kind: SimOperationKind, begin: () => () => T, bytes = 0): Promise<T> {
-    if (this.#closed) return Promise.reject(failure("EBADF", this.#disk.path));
+    if (this.#closed) return Promise.reject(createSystemError("EBADF", this.#disk.path));
     return this.#disk.run(kind, begin, bytes);
   }
 }
 
 /** Creates an error with the form of Node's system errors, such as ENOENT for `path`. */
-export function failure(code: string, path: string): Error {
+export function createSystemError(code: string, path: string): Error {
   return Object.assign(new Error(`${code}: ${path}`), { code });
 }

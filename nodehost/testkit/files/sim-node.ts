@@ -224,7 +224,7 @@ export class SimDirectory {
 }
 
 /** A creation, rename or removal of a directory entry, which a crash keeps or loses as a whole. */
-export interface NameChange {
+export interface DirectoryEntryChange {
   /** A sync of this directory makes the change durable. */
   readonly home: SimDirectory;
   readonly mark: number;
@@ -236,7 +236,7 @@ export interface NameChange {
 }
 
 /** Applies a change to the visible entries (`names`) or to the durable entries of the directories that it affects. */
-export function applyNameChange(change: NameChange, which: "names" | "durable"): void {
+export function applyDirectoryEntryChange(change: DirectoryEntryChange, which: "names" | "durable"): void {
   for (const { directory, name, entry } of change.parts) {
     if (entry === undefined) directory[which].delete(name);
     else directory[which].set(name, entry);

@@ -1,7 +1,7 @@
 /** Tests that every implementation of Files must pass. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Files, readWhole } from "../../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../../shared/files/port.js";
 
 /** An implementation of `Files`, and a directory for the tests. */
 export interface FilesUnderTest {
@@ -42,7 +42,7 @@ function contents(each: Each): void {
       const expected = new Uint8Array(11_000);
       expected.set(pattern(10_000, 1), 0);
       expected.set(pattern(5000, 2), 6000);
-      assert.deepEqual(await readWhole(files, path), expected);
+      assert.deepEqual(await readWholeFile(files, path), expected);
       await handle.close();
     }
   });
@@ -120,9 +120,9 @@ function names(each: Each): void {
     await files.rename(`${root}/from`, `${root}/to`);
     await files.syncDirectory(root);
     assert.deepEqual(await files.list(root), ["to"]);
-    assert.deepEqual(await readWhole(files, `${root}/to`), pattern(10, 5));
+    assert.deepEqual(await readWholeFile(files, `${root}/to`), pattern(10, 5));
     await handle.write(pattern(10, 6), 0);
-    assert.deepEqual(await readWhole(files, `${root}/to`), pattern(10, 6));
+    assert.deepEqual(await readWholeFile(files, `${root}/to`), pattern(10, 6));
     await handle.close();
     await assert.rejects(files.rename(`${root}/from`, `${root}/else`), { code: "ENOENT" });
   });

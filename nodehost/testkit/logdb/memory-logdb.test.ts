@@ -4,10 +4,15 @@ import { test } from "node:test";
 import { ManualClock } from "../../../test/kit/manual-clock.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
-import { BOOTSTRAP, hardStateOf, makeBlock, settle } from "./support.js";
+import { hardStateOf, makeBlock, runPendingCallbacks, SAMPLE_BOOTSTRAP_RECORD } from "./support.js";
 
 const KEY = { shardId: 1, replicaId: 1 };
-const FIRST: LogUpdate = { ...KEY, bootstrap: BOOTSTRAP, blocks: [makeBlock(1, 1, 1)], hardState: hardStateOf(1, 0) };
+const FIRST: LogUpdate = {
+  ...KEY,
+  bootstrap: SAMPLE_BOOTSTRAP_RECORD,
+  blocks: [makeBlock(1, 1, 1)],
+  hardState: hardStateOf(1, 0),
+};
 const SECOND: LogUpdate = { ...KEY, blocks: [makeBlock(1, 2, 1)], hardState: hardStateOf(1, 1) };
 
 test("P08: a crash keeps acknowledged writes; those in progress vanish and never settle", async () => {
@@ -25,7 +30,7 @@ test("P08: a crash keeps acknowledged writes; those in progress vanish and never
   assert.equal(db.appendAgeMs(), 4);
   store.crash();
   clock.advance(100);
-  await settle();
+  await runPendingCallbacks();
   assert.equal(settled, false);
   const again = createMemoryLogDb({ store });
   assert.equal(again.state(KEY)?.last, 1);

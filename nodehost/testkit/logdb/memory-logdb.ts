@@ -23,7 +23,7 @@ import type {
   ReplicaKey,
 } from "../../logdb/port.js";
 import { type LogRange, ReplicaLog } from "../../logdb/replica-log.js";
-import { checkUpdate, nameOf, type ProjectedLogState } from "../../logdb/update-check.js";
+import { checkAndProjectLogUpdate, describeReplicaKey, type ProjectedLogState } from "../../logdb/update-check.js";
 
 interface MemoryRange extends LogRange {
   readonly block: EntryBlock;
@@ -142,7 +142,7 @@ class MemoryLogDb implements LogDb {
     if (this.#fatal !== undefined) throw this.#fatal;
     const log = this.#store.replicas.get(idOf(key))?.log;
     if (log === undefined || first < log.first || last > log.last || first > last) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${nameOf(key)} does not hold [${first}, ${last}]`);
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${describeReplicaKey(key)} does not hold [${first}, ${last}]`);
     }
     const blocks: EntryBlock[] = [];
     let bytes = 0;
@@ -240,7 +240,7 @@ class MemoryLogDb implements LogDb {
       const replica = this.#store.replicas.get(idOf(update));
       const plan = plans.get(idOf(update)) ?? this.#plan(update, replica);
       plans.set(idOf(update), plan);
-      terms.push(checkUpdate(plan, update, replica?.log));
+      terms.push(checkAndProjectLogUpdate(plan, update, replica?.log));
     }
     if (updates.length === 0) return this.#store.sequence;
     updates.forEach((update, i) => {

@@ -4,14 +4,14 @@ import { test } from "node:test";
 import { entriesOf } from "../../../shared/raft/block.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
 import {
-  BOOTSTRAP,
+  dumpLogDb,
   hardStateOf,
   LogModel,
-  logText,
+  LogUpdateGenerator,
   makeBlock,
-  makeSnapshot,
+  makeSnapshotMeta,
+  SAMPLE_BOOTSTRAP_RECORD,
   seededRandomFunction,
-  Workload,
 } from "./support.js";
 
 /** An implementation that can be closed and opened again. */
@@ -52,7 +52,7 @@ function first(count: number, per = 1): LogUpdate {
   const blocks = [];
   for (let i = 1; i <= count; i += per)
     blocks.push(makeBlock(ONE.shardId, i, 1, { count: Math.min(per, count - i + 1) }));
-  return { ...ONE, bootstrap: BOOTSTRAP, blocks, hardState: hardStateOf(1, 0) };
+  return { ...ONE, bootstrap: SAMPLE_BOOTSTRAP_RECORD, blocks, hardState: hardStateOf(1, 0) };
 }
 
 async function texts(db: LogDb, from: number, to: number): Promise<string[]> {
@@ -104,7 +104,7 @@ function basics(each: Each): void {
     assert.equal(db.durableSequence(), sequence);
     const expected = {
       ...ONE,
-      bootstrap: BOOTSTRAP,
+      bootstrap: SAMPLE_BOOTSTRAP_RECORD,
       hardState: hardStateOf(1, 4, 2),
       snapshot: undefined,
       first: 1,
@@ -131,7 +131,7 @@ function basics(each: Each): void {
 
   each("remembers a removed replica for ever and takes nothing more of it", async (open) => {
     let db = await open();
-    await db.append([first(3), { ...TWO, bootstrap: BOOTSTRAP }]);
+    await db.append([first(3), { ...TWO, bootstrap: SAMPLE_BOOTSTRAP_RECORD }]);
     await db.append([{ ...ONE, remove: true }]);
     for (let i = 0; i < 3; i++) {
       assert.deepEqual(db.list(), { present: [TWO], removed: [ONE] });
@@ -206,7 +206,7 @@ function ranges(each: Each): void {
   each("compacts, within blocks and wholly, and knows the term before the first entry", async (open) => {
     let db = await open();
     await db.append([first(10, 4)]);
-    const meta = makeSnapshot(7, 6, 1);
+    const meta = makeSnapshotMeta(7, 6, 1);
     await db.append([{ ...ONE, hardState: hardStateOf(1, 8), snapshot: { meta, reset: false }, compactTo: 6 }]);
     for (let i = 0; i < 2; i++) {
       const state = db.state(ONE);
@@ -221,7 +221,7 @@ function ranges(each: Each): void {
       await db.close();
       db = await open();
     }
-    await db.append([{ ...ONE, snapshot: { meta: makeSnapshot(7, 10, 1), reset: false }, compactTo: 10 }]);
+    await db.append([{ ...ONE, snapshot: { meta: makeSnapshotMeta(7, 10, 1), reset: false }, compactTo: 10 }]);
     await db.append([{ ...ONE, blocks: [makeBlock(7, 11, 2)], hardState: hardStateOf(2, 10) }]);
     assert.deepEqual([db.state(ONE)?.first, db.term(ONE, 10), db.term(ONE, 11)], [11, 1, 2]);
     await db.close();
@@ -230,9 +230,9 @@ function ranges(each: Each): void {
   each("an installed snapshot resets the log, or keeps what matches", async (open) => {
     let db = await open();
     await db.append([first(10)]);
-    await db.append([{ ...ONE, snapshot: { meta: makeSnapshot(7, 8, 1), reset: false } }]);
+    await db.append([{ ...ONE, snapshot: { meta: makeSnapshotMeta(7, 8, 1), reset: false } }]);
     assert.equal(db.state(ONE)?.last, 10);
-    const meta = makeSnapshot(7, 50, 3);
+    const meta = makeSnapshotMeta(7, 50, 3);
     const reset: LogUpdate = {
       ...ONE,
       snapshot: { meta, reset: true },
@@ -256,7 +256,7 @@ function refusals(each: Each): void {
   each("refuses what does not fit, and then nothing of the append happens", async (open) => {
     const db = await open();
     await db.append([first(5)]);
-    const before = await logText(db);
+    const before = await dumpLogDb(db);
     const entries = (at: number, extra: Partial<LogUpdate> = {}): LogUpdate => ({
       ...ONE,
       blocks: [makeBlock(7, at, 1)],
@@ -268,9 +268,9 @@ function refusals(each: Each): void {
       entries(6, { blocks: [makeBlock(7, 6, 1), makeBlock(7, 8, 1)] }),
       { ...ONE, blocks: [makeBlock(7, 6, 1)] },
       { ...ONE, compactTo: 6 },
-      { ...ONE, snapshot: { meta: makeSnapshot(7, 9, 1), reset: false } },
-      { ...ONE, snapshot: { meta: makeSnapshot(7, 5, 2), reset: false } },
-      { ...ONE, snapshot: { meta: makeSnapshot(8, 5, 1), reset: true } },
+      { ...ONE, snapshot: { meta: makeSnapshotMeta(7, 9, 1), reset: false } },
+      { ...ONE, snapshot: { meta: makeSnapshotMeta(7, 5, 2), reset: false } },
+      { ...ONE, snapshot: { meta: makeSnapshotMeta(8, 5, 1), reset: true } },
       { ...ONE, remove: true, hardState: hardStateOf(1, 0) },
       { ...TWO, hardState: hardStateOf(1, 0) },
     ];
@@ -278,7 +278,7 @@ function refusals(each: Each): void {
       const good: LogUpdate = { ...ONE, hardState: hardStateOf(9, 0) };
       await assert.rejects(db.append([good, update]), { code: "DL_ERR_INVALID_ARGUMENT" }, JSON.stringify(update));
     }
-    assert.equal(await logText(db), before);
+    assert.equal(await dumpLogDb(db), before);
     await db.append([entries(6)]);
     assert.equal(db.state(ONE)?.last, 6);
     await db.close();
@@ -292,7 +292,7 @@ function order(each: Each): void {
       first(3),
       { ...ONE, blocks: [makeBlock(7, 3, 2)], hardState: hardStateOf(2, 1) },
       { ...ONE, blocks: [makeBlock(7, 4, 2)], hardState: hardStateOf(2, 2) },
-      { ...TWO, bootstrap: BOOTSTRAP },
+      { ...TWO, bootstrap: SAMPLE_BOOTSTRAP_RECORD },
       { ...TWO, remove: true },
     ]);
     for (let i = 0; i < 2; i++) {
@@ -340,7 +340,7 @@ function randomRuns(each: Each): void {
       // Each run reuses the log of the previous run, and first removes the replicas in that log.
       await forget(db);
       for (const key of db.list().removed) model.removed.add(`${key.shardId}/${key.replicaId}`);
-      const workload = new Workload(random, model, 6000);
+      const workload = new LogUpdateGenerator(random, model, 6000);
       for (let step = 0; step < 120; step++) {
         const updates = workload.next();
         model.apply(updates);
@@ -349,9 +349,9 @@ function randomRuns(each: Each): void {
           await db.close();
           db = await open();
         }
-        if (step % 10 === 0) assert.equal(await logText(db), model.text(), `seed ${seed}, step ${step}`);
+        if (step % 10 === 0) assert.equal(await dumpLogDb(db), model.text(), `seed ${seed}, step ${step}`);
       }
-      assert.equal(await logText(db), model.text(), `seed ${seed}, end`);
+      assert.equal(await dumpLogDb(db), model.text(), `seed ${seed}, end`);
       await db.close();
     }
   });

@@ -16,12 +16,12 @@ export function seededRandomFunction(seed: number): () => number {
 }
 
 /** Lets all pending callbacks run. */
-export function settle(): Promise<void> {
+export function runPendingCallbacks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
 /** A sample bootstrap record, for a shard with one voter. */
-export const BOOTSTRAP: BootstrapRecord = {
+export const SAMPLE_BOOTSTRAP_RECORD: BootstrapRecord = {
   join: false,
   kind: "memory",
   app: "kv",
@@ -56,9 +56,17 @@ export interface BlockOptions {
 }
 
 /** Returns the metadata of a sample snapshot. It creates no file. */
-export function makeSnapshot(shardId: number, index: Index, term: Term): SnapshotMeta {
+export function makeSnapshotMeta(shardId: number, index: Index, term: Term): SnapshotMeta {
   const directory = `snapshot-${index}`;
-  return { shardId, replicaId: 1, index, term, membership: BOOTSTRAP.initial, sizeBytes: index * 10, directory };
+  return {
+    shardId,
+    replicaId: 1,
+    index,
+    term,
+    membership: SAMPLE_BOOTSTRAP_RECORD.initial,
+    sizeBytes: index * 10,
+    directory,
+  };
 }
 
 export function hardStateOf(term: Term, commit: Index, vote = 0): HardState {
@@ -96,7 +104,7 @@ export class LogModel {
     if (r === undefined) {
       const key = { shardId: update.shardId, replicaId: update.replicaId };
       const numbers = { first: 1, last: 0, precedingTerm: 0, entries: new Map() };
-      r = { key, bootstrap: BOOTSTRAP, hardState: hardStateOf(0, 0), snapshot: undefined, ...numbers };
+      r = { key, bootstrap: SAMPLE_BOOTSTRAP_RECORD, hardState: hardStateOf(0, 0), snapshot: undefined, ...numbers };
       this.replicas.set(id, r);
     }
     if (update.bootstrap !== undefined) r.bootstrap = update.bootstrap;
@@ -139,7 +147,7 @@ export class LogModel {
  * Returns the whole content of a LogDb in the format of `LogModel.text`, so that the two can be compared. For a damaged
  * replica it gives only the ids and the word "damaged".
  */
-export async function logText(db: LogDb): Promise<string> {
+export async function dumpLogDb(db: LogDb): Promise<string> {
   const { present, removed } = db.list();
   const lines: string[] = [];
   for (const key of present) {
@@ -192,7 +200,7 @@ function finishText(lines: readonly string[], removed: readonly string[]): strin
 }
 
 /** Generates random appends that a host could make if its log had the model's current content. */
-export class Workload {
+export class LogUpdateGenerator {
   readonly #random: () => number;
   readonly #model: LogModel;
   readonly #bytesMax: number;
@@ -224,7 +232,11 @@ export class Workload {
 
   #update(key: ReplicaKey, r: ModelReplica | undefined): LogUpdate {
     if (r === undefined)
-      return { ...key, bootstrap: { ...BOOTSTRAP, app: `app-${this.#int(100)}` }, ...this.#append(key, 1, 1) };
+      return {
+        ...key,
+        bootstrap: { ...SAMPLE_BOOTSTRAP_RECORD, app: `app-${this.#int(100)}` },
+        ...this.#append(key, 1, 1),
+      };
     const { last, hardState } = r;
     const roll = this.#random();
     const term = hardState.term + (this.#random() < 0.2 ? 1 : 0);
@@ -235,12 +247,12 @@ export class Workload {
       return { ...key, hardState: hardStateOf(term, hardState.commit + this.#int(last - hardState.commit + 1), 1) };
     if (roll < 0.75) {
       const index = last + this.#int(20);
-      const snapshot = { meta: makeSnapshot(key.shardId, index, term), reset: true };
+      const snapshot = { meta: makeSnapshotMeta(key.shardId, index, term), reset: true };
       return { ...key, snapshot, hardState: hardStateOf(term, index) };
     }
     if (roll < 0.97 && hardState.commit >= r.first) {
       const index = r.first + this.#int(hardState.commit - r.first + 1);
-      const meta = makeSnapshot(key.shardId, index, r.entries.get(index)?.term ?? 0);
+      const meta = makeSnapshotMeta(key.shardId, index, r.entries.get(index)?.term ?? 0);
       return { ...key, snapshot: { meta, reset: false }, compactTo: Math.max(0, index - this.#int(4)) };
     }
     if (roll < 0.985) return { ...key, remove: true };

@@ -3,7 +3,7 @@ import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ConnectionCloseReason } from "../../transport/connection.js";
 import { FRAME_HEADER_BYTES } from "../../transport/frame.js";
-import { Lane, PEER_ERROR_PREFIX, readHello, toOpError, writeHello } from "../../transport/hello.js";
+import { Lane, PEER_ERROR_PREFIX, readHello, toErrorForPeer, writeHello } from "../../transport/hello.js";
 import type { Hello } from "../../transport/port.js";
 import type { SimStation } from "./sim-world.js";
 
@@ -23,7 +23,7 @@ export function simulateHandshake(
     remote.admit(ours, lane);
   } catch (cause) {
     remote.core.counters.refusedConnections += 1;
-    const error = toOpError(cause);
+    const error = toErrorForPeer(cause);
     remote.core.refused(ours.hostId, error, false);
     return { error: new OpError(error.code, `${PEER_ERROR_PREFIX}${error.message}`), refusedBy: "peer" };
   }
@@ -31,7 +31,7 @@ export function simulateHandshake(
     local.core.admit(theirs);
     expect(theirs);
   } catch (cause) {
-    const error = toOpError(cause);
+    const error = toErrorForPeer(cause);
     local.core.counters.refusedConnections += 1;
     remote.core.refused(ours.hostId, error, true);
     if (lane === Lane.Snapshot) remote.freeSnapshotSlot();

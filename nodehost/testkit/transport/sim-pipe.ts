@@ -6,7 +6,7 @@ import { ByteReader, ByteWriter, MalformedError } from "../../../shared/codec/by
 import { OpError } from "../../../shared/errors.js";
 import type { TransportCore } from "../../transport/core.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader, type FrameSink } from "../../transport/frame.js";
-import { readError, toOpError, writeRefuse } from "../../transport/hello.js";
+import { readErrorFromPeer, toErrorForPeer, writeRefuseFrame } from "../../transport/hello.js";
 import type { StreamLink } from "../../transport/snapshot-receiver.js";
 import { type Delays, SimOrderedChannel } from "./sim-line.js";
 
@@ -137,17 +137,17 @@ export class PipeEnd implements StreamLink, FrameSink {
       this.#reader.push(bytes);
     } catch (cause) {
       if (!(cause instanceof MalformedError)) throw cause;
-      const error = toOpError(cause);
+      const error = toErrorForPeer(cause);
       core.malformed(this.#other === undefined ? "unknown" : this.#other.#side.address, error);
       const w = new ByteWriter();
-      writeRefuse(w, error, core.env.crc32);
+      writeRefuseFrame(w, error, core.env.crc32);
       this.finish(w.finish());
       owner.closed(error);
     }
   }
 
   onFrame(kind: number, frame: Uint8Array): boolean {
-    if (kind === FrameKind.Refuse) this.fail(readError(new ByteReader(frame, FRAME_HEADER_BYTES)));
+    if (kind === FrameKind.Refuse) this.fail(readErrorFromPeer(new ByteReader(frame, FRAME_HEADER_BYTES)));
     else this.#side.owner.frame(kind, frame);
     return !this.#over;
   }

@@ -7,7 +7,7 @@ import { SimNetwork } from "./sim-network.js";
 import type { SimKnobs } from "./sim-world.js";
 import { transportSuite } from "./suite.js";
 import { numberedMessage } from "./suite-kit.js";
-import { Cluster, type TransportHarness } from "./test-cluster.js";
+import { type TransportHarness, TransportTestCluster } from "./test-cluster.js";
 
 class SimHarness implements TransportHarness {
   readonly env = ManualClock.automaticEnv(1);
@@ -38,7 +38,7 @@ async function run(
   seed: number,
 ): Promise<{ readonly numbers: number[]; readonly hash: number }> {
   const harness = new SimHarness(knobs, seed);
-  const c = new Cluster(harness);
+  const c = new TransportTestCluster(harness);
   const a = await c.host({ host: 1 });
   const b = await c.host({ host: 2 });
   for (let i = 0; i < 200; i++) {
@@ -76,7 +76,7 @@ test("the knobs cause loss, repetition and reordering; without them there is non
 
 test("partitions block one or both directions, and heal", async () => {
   const harness = new SimHarness();
-  const c = new Cluster(harness);
+  const c = new TransportTestCluster(harness);
   const a = await c.host({ host: 1 });
   const b = await c.host({ host: 2 });
   c.send(a, b.hostId, numberedMessage(0));

@@ -9,7 +9,7 @@ import type { HostPulse } from "../../../shared/raft/pulse.js";
 import type { HostId, Target } from "../../../shared/types/ids.js";
 import { type DetailedStats, TransportCore } from "../../transport/core.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "../../transport/frame.js";
-import { checkExpectedHost, Lane, toOpError } from "../../transport/hello.js";
+import { checkExpectedHost, Lane, toErrorForPeer } from "../../transport/hello.js";
 import { DEFAULT_TRANSPORT_LIMITS } from "../../transport/limits.js";
 import type { Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "../../transport/port.js";
 import { readPulse } from "../../transport/pulse-codec.js";
@@ -112,7 +112,7 @@ export class SimTransport implements Transport, SimStation {
       new FrameReader(core.env.crc32, { onFrame }, core.limits.frameBytesMax).push(bytes);
     } catch (error) {
       if (!(error instanceof MalformedError)) throw error;
-      refused = toOpError(error);
+      refused = toErrorForPeer(error);
       core.malformed(from.raftAddress, refused);
       core.refused(from.hostId, refused, false);
     }

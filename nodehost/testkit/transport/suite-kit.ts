@@ -3,7 +3,7 @@
 import { isOpError, type OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 import { HostMessageType, MessageType, type SnapshotMeta, type WireMessage } from "../../../shared/raft/message.js";
-import { type HostPulse, PULSE_GROUPS } from "../../../shared/raft/pulse.js";
+import { type HostPulse, QUIESCENT_DIGEST_GROUPS } from "../../../shared/raft/pulse.js";
 import type { Target } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { AddressBook, Hello, SnapshotChunks, SnapshotHeader, TransportHandler } from "../../transport/port.js";
@@ -52,7 +52,7 @@ const sampleSnapshot: SnapshotMeta = {
   directory: "snapshot-1000",
 };
 
-export const sampleHeader: SnapshotHeader = {
+export const SAMPLE_SNAPSHOT_HEADER: SnapshotHeader = {
   shardId: 5,
   from: 1,
   to: 2,
@@ -102,7 +102,7 @@ export function sampleMessages(): WireMessage[] {
 
 /** Returns one sample of each `HostPulse` kind that concerns quiescent shards. A pulse is a message between hosts. */
 export function samplePulses(): HostPulse[] {
-  const sums = Uint32Array.from({ length: 2 * PULSE_GROUPS }, (_, i) => i * 0x01000193);
+  const sums = Uint32Array.from({ length: 2 * QUIESCENT_DIGEST_GROUPS }, (_, i) => i * 0x01000193);
   const row = { shardId: 5, term: 3, leaderId: 1, memberId: 2 };
   const big = { shardId: 2 ** 52, term: 70_000, leaderId: 9, memberId: 4_294_967_296 };
   return [
@@ -112,17 +112,17 @@ export function samplePulses(): HostPulse[] {
   ];
 }
 
-/** A small message that carries `round`, so that a test can identify it with `numberOf`. */
+/** A small message that carries `round`, so that a test can identify it with `messageNumberOf`. */
 export function numberedMessage(round: number): WireMessage {
   return { type: MessageType.HeartbeatResp, shardId: 5, from: 1, to: 2, term: 3, lineage: 0, round };
 }
 
 /** Returns the number that `numberedMessage` has put into a message, or -1 for another type of message. */
-export function numberOf(message: WireMessage): number {
+export function messageNumberOf(message: WireMessage): number {
   return message.type === MessageType.HeartbeatResp ? message.round : -1;
 }
 
-/** A message that a `Recorder` has received, with its sender. */
+/** A message that a `RecordingTransportHandler` has received, with its sender. */
 export interface RecordedMessage {
   readonly from: Hello;
   readonly message: WireMessage;
@@ -132,7 +132,7 @@ export interface RecordedMessage {
 type Store = TransportHandler["onSnapshot"];
 
 /** A handler that records all events. `until` waits until the recorded events meet a condition. */
-export class Recorder implements TransportHandler {
+export class RecordingTransportHandler implements TransportHandler {
   readonly received: RecordedMessage[] = [];
   readonly hellos: Hello[] = [];
   /** The received pulses (host-level messages). `after` is the length of `received` when the pulse arrived. */
@@ -153,7 +153,7 @@ export class Recorder implements TransportHandler {
   #waiting: { readonly met: () => boolean; readonly resolve: () => void }[] = [];
 
   get numbers(): number[] {
-    return this.received.map((r) => numberOf(r.message));
+    return this.received.map((r) => messageNumberOf(r.message));
   }
 
   until(met: () => boolean): Promise<void> {
@@ -222,6 +222,6 @@ export class MemoryAddressBook implements AddressBook {
 }
 
 /** Returns a predicate for `assert.rejects` that is true for an OpError with this code. */
-export function codeIs(code: string): (error: unknown) => boolean {
+export function matchesErrorCode(code: string): (error: unknown) => boolean {
   return (error) => isOpError(error) && error.code === code;
 }

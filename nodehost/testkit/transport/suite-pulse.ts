@@ -4,15 +4,15 @@ import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { beginFrame, FrameKind, sealFrame } from "../../transport/frame.js";
 import { numberedMessage, samplePulses } from "./suite-kit.js";
-import type { ClusterTest } from "./test-cluster.js";
+import type { ClusterTestRegistrar } from "./test-cluster.js";
 
 /** Registers the transport tests for heartbeats and pulses. A pulse is a message that is not tied to one shard. */
-export function registerPulseTests(clusterTest: ClusterTest): void {
+export function registerPulseTests(clusterTest: ClusterTestRegistrar): void {
   registerOrderTests(clusterTest);
   registerLossTests(clusterTest);
 }
 
-function registerOrderTests(clusterTest: ClusterTest): void {
+function registerOrderTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a beat connects and tells the durable sequence, and is not a message", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -57,7 +57,7 @@ function registerOrderTests(clusterTest: ClusterTest): void {
   });
 }
 
-function registerLossTests(clusterTest: ClusterTest): void {
+function registerLossTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a pulse alone opens the connection, and is lost until it is open", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { SnapshotHeader } from "../../transport/port.js";
-import { codeIs, sampleHeader } from "./suite-kit.js";
-import type { ClusterTest } from "./test-cluster.js";
+import { matchesErrorCode, SAMPLE_SNAPSHOT_HEADER } from "./suite-kit.js";
+import type { ClusterTestRegistrar } from "./test-cluster.js";
 
 const CHUNK = 64 * 1024;
 
@@ -36,7 +36,7 @@ function endless(): Promise<void> {
   return new Promise(() => {});
 }
 
-export function registerSnapshotTests(clusterTest: ClusterTest): void {
+export function registerSnapshotTests(clusterTest: ClusterTestRegistrar): void {
   registerTransferTests(clusterTest);
   registerResumeTests(clusterTest);
   registerBreakTests(clusterTest);
@@ -44,7 +44,7 @@ export function registerSnapshotTests(clusterTest: ClusterTest): void {
   registerBoundTests(clusterTest);
 }
 
-function registerTransferTests(clusterTest: ClusterTest): void {
+function registerTransferTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a snapshot arrives whole, with its header, and is acknowledged after it is stored", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -64,9 +64,9 @@ function registerTransferTests(clusterTest: ClusterTest): void {
       yield new Uint8Array(0);
       yield big.subarray(1);
     }
-    await a.transport.sendSnapshot(b.hostId, sampleHeader, chunks());
+    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, chunks());
     assert.ok(stored);
-    assert.deepEqual(header, sampleHeader);
+    assert.deepEqual(header, SAMPLE_SNAPSHOT_HEADER);
     assert.equal(Buffer.compare(Buffer.concat(parts), big), 0);
     assert.ok(parts.every((p) => p.length <= 256 * 1024));
     assert.equal(a.transport.stats().snapshotsSent, 1);
@@ -76,7 +76,7 @@ function registerTransferTests(clusterTest: ClusterTest): void {
   clusterTest("an empty snapshot is a snapshot", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    await a.transport.sendSnapshot(b.hostId, sampleHeader, source(0, fresh()));
+    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(0, fresh()));
     assert.equal(b.transport.stats().snapshotsReceived, 1);
   });
 
@@ -85,7 +85,7 @@ function registerTransferTests(clusterTest: ClusterTest): void {
     const b = await c.host({ host: 2 });
     b.recorder.store = async () => {};
     const seen = fresh();
-    await a.transport.sendSnapshot(b.hostId, sampleHeader, source(2000, seen));
+    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(2000, seen));
     assert.ok(seen.returned);
     assert.ok(seen.produced < 2000);
   });
@@ -104,17 +104,20 @@ function registerTransferTests(clusterTest: ClusterTest): void {
         furthest = Math.max(furthest, seen.produced - consumed);
       }
     };
-    await a.transport.sendSnapshot(b.hostId, sampleHeader, source(total, seen));
+    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(total, seen));
     assert.equal(consumed, total);
     assert.ok(furthest < total / 2, `the source ran ${furthest} of ${total} chunks ahead`);
   });
 }
 
-function registerResumeTests(clusterTest: ClusterTest): void {
+function registerResumeTests(clusterTest: ClusterTestRegistrar): void {
   const whole = new Uint8Array(700_001).map((_, i) => (i * 7) & 0xff);
-  const header = { ...sampleHeader, snapshot: { ...sampleHeader.snapshot, sizeBytes: whole.length } };
+  const header = {
+    ...SAMPLE_SNAPSHOT_HEADER,
+    snapshot: { ...SAMPLE_SNAPSHOT_HEADER.snapshot, sizeBytes: whole.length },
+  };
   /** Returns the bytes that the receiver got, and the offsets that the sender was asked for. */
-  const transfer = async (c: Parameters<Parameters<ClusterTest>[1]>[0], goOnAt: number) => {
+  const transfer = async (c: Parameters<Parameters<ClusterTestRegistrar>[1]>[0], goOnAt: number) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     const parts: Uint8Array[] = [];
@@ -152,12 +155,12 @@ function registerResumeTests(clusterTest: ClusterTest): void {
     async function* once(): AsyncGenerator<Uint8Array> {
       yield whole;
     }
-    await assert.rejects(a.transport.sendSnapshot(b.hostId, header, once()), codeIs("DL_ERR_MALFORMED"));
+    await assert.rejects(a.transport.sendSnapshot(b.hostId, header, once()), matchesErrorCode("DL_ERR_MALFORMED"));
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
 }
 
-function registerBreakTests(clusterTest: ClusterTest): void {
+function registerBreakTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("the receiver's error reaches the sender with its code", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -165,8 +168,8 @@ function registerBreakTests(clusterTest: ClusterTest): void {
       for await (const _ of chunks) throw new OpError("DL_ERR_DISK_FULL", "no room");
     };
     const seen = fresh();
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, source(2000, seen));
-    await assert.rejects(sent, codeIs("DL_ERR_DISK_FULL"));
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(2000, seen));
+    await assert.rejects(sent, matchesErrorCode("DL_ERR_DISK_FULL"));
     assert.ok(seen.returned);
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
@@ -174,8 +177,8 @@ function registerBreakTests(clusterTest: ClusterTest): void {
   clusterTest("a refused hello refuses the stream with its code", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2, deploymentId: 78 });
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()));
-    await assert.rejects(sent, codeIs("DL_ERR_DEPLOYMENT_MISMATCH"));
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    await assert.rejects(sent, matchesErrorCode("DL_ERR_DEPLOYMENT_MISMATCH"));
   });
 
   clusterTest("abort: the sender gets DL_ERR_CANCELED, the receiver's reader an error", async (c) => {
@@ -197,16 +200,16 @@ function registerBreakTests(clusterTest: ClusterTest): void {
       yield new Uint8Array(10);
       await endless();
     }
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, slow(), abort.signal);
-    await assert.rejects(sent, codeIs("DL_ERR_CANCELED"));
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow(), abort.signal);
+    await assert.rejects(sent, matchesErrorCode("DL_ERR_CANCELED"));
     await broken.opened;
     assert.ok(isOpError(error));
-    const again = a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()), abort.signal);
-    await assert.rejects(again, codeIs("DL_ERR_CANCELED"));
+    const again = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()), abort.signal);
+    await assert.rejects(again, matchesErrorCode("DL_ERR_CANCELED"));
   });
 }
 
-function registerEndTests(clusterTest: ClusterTest): void {
+function registerEndTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a source that fails ends the stream on both sides", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -226,7 +229,10 @@ function registerEndTests(clusterTest: ClusterTest): void {
       await reading.opened;
       throw new Error("disk gone");
     }
-    await assert.rejects(a.transport.sendSnapshot(b.hostId, sampleHeader, failing()), codeIs("DL_ERR_ABORTED"));
+    await assert.rejects(
+      a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, failing()),
+      matchesErrorCode("DL_ERR_ABORTED"),
+    );
     await broken.opened;
     assert.equal(b.transport.stats().snapshotsReceived, 0);
   });
@@ -250,20 +256,23 @@ function registerEndTests(clusterTest: ClusterTest): void {
       yield new Uint8Array(10);
       await endless();
     }
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, slow());
-    const rejected = assert.rejects(sent, codeIs("DL_ERR_UNREACHABLE"));
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, slow());
+    const rejected = assert.rejects(sent, matchesErrorCode("DL_ERR_UNREACHABLE"));
     await reading.opened;
     await b.transport.close();
     await broken.opened;
     await rejected;
-    const closed = assert.rejects(b.transport.sendSnapshot(a.hostId, sampleHeader, slow()), codeIs("DL_ERR_CLOSED"));
+    const closed = assert.rejects(
+      b.transport.sendSnapshot(a.hostId, SAMPLE_SNAPSHOT_HEADER, slow()),
+      matchesErrorCode("DL_ERR_CLOSED"),
+    );
     await closed;
-    const gone = a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()));
-    await assert.rejects(gone, codeIs("DL_ERR_UNREACHABLE"));
+    const gone = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    await assert.rejects(gone, matchesErrorCode("DL_ERR_UNREACHABLE"));
   });
 }
 
-function registerBoundTests(clusterTest: ClusterTest): void {
+function registerBoundTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("too many streams are DL_ERR_SYSTEM_BUSY, at the receiver and at the sender", async (c) => {
     const a = await c.host({ host: 1, limits: { snapshotStreamsOutMax: 2 } });
     const b = await c.host({ host: 2, limits: { snapshotStreamsInMax: 1 } });
@@ -276,17 +285,17 @@ function registerBoundTests(clusterTest: ClusterTest): void {
       await release.opened;
     };
     other.recorder.store = b.recorder.store;
-    const first = a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()));
+    const first = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
     await begun.opened;
-    const second = a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()));
-    await assert.rejects(second, codeIs("DL_ERR_SYSTEM_BUSY"));
-    const third = a.transport.sendSnapshot(other.hostId, sampleHeader, source(1, fresh()));
-    const fourth = a.transport.sendSnapshot(other.hostId, sampleHeader, source(1, fresh()));
-    await assert.rejects(fourth, codeIs("DL_ERR_SYSTEM_BUSY"));
+    const second = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    await assert.rejects(second, matchesErrorCode("DL_ERR_SYSTEM_BUSY"));
+    const third = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    const fourth = a.transport.sendSnapshot(other.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
+    await assert.rejects(fourth, matchesErrorCode("DL_ERR_SYSTEM_BUSY"));
     release.open();
     await first;
     await third;
-    await a.transport.sendSnapshot(b.hostId, sampleHeader, source(1, fresh()));
+    await a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(1, fresh()));
     assert.equal(b.transport.stats().snapshotsReceived, 2);
   });
 
@@ -298,7 +307,7 @@ function registerBoundTests(clusterTest: ClusterTest): void {
       await release.opened;
       for await (const _ of chunks);
     };
-    const sent = a.transport.sendSnapshot(b.hostId, sampleHeader, source(300, fresh()));
+    const sent = a.transport.sendSnapshot(b.hostId, SAMPLE_SNAPSHOT_HEADER, source(300, fresh()));
     await c.sendUntil(a, b.hostId, () => b.recorder.received.length > 5);
     release.open();
     await sent;

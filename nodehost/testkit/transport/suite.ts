@@ -4,16 +4,16 @@ import { describe, test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import { EntryBlock } from "../../../shared/raft/block.js";
 import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
-import { codeIs, numberedMessage, numberOf, sampleBlock, sampleMessages } from "./suite-kit.js";
+import { matchesErrorCode, messageNumberOf, numberedMessage, sampleBlock, sampleMessages } from "./suite-kit.js";
 import { registerPulseTests } from "./suite-pulse.js";
 import { registerSnapshotTests } from "./suite-snapshot.js";
-import { Cluster, type ClusterTest, type TransportHarness } from "./test-cluster.js";
+import { type ClusterTestRegistrar, type TransportHarness, TransportTestCluster } from "./test-cluster.js";
 
 /** Registers the tests that every Transport must pass. */
 export function transportSuite(name: string, make: () => TransportHarness): void {
-  const clusterTest: ClusterTest = (title, body) => {
+  const clusterTest: ClusterTestRegistrar = (title, body) => {
     test(title, async () => {
-      const cluster = new Cluster(make());
+      const cluster = new TransportTestCluster(make());
       try {
         await body(cluster);
       } finally {
@@ -32,7 +32,7 @@ export function transportSuite(name: string, make: () => TransportHarness): void
   });
 }
 
-function registerHandshakeTests(clusterTest: ClusterTest): void {
+function registerHandshakeTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("both sides see each other's hello with the real address", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -100,7 +100,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
   });
 }
 
-function registerMessageTests(clusterTest: ClusterTest): void {
+function registerMessageTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("messages of every type arrive equal and in order", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -108,7 +108,8 @@ function registerMessageTests(clusterTest: ClusterTest): void {
     await c.sendUntil(a, b.address, () => b.recorder.received.length > 0);
     const messages = sampleMessages();
     c.send(a, b.address, ...messages);
-    const arrived = (): WireMessage[] => b.recorder.received.map((r) => r.message).filter((m) => numberOf(m) !== 1);
+    const arrived = (): WireMessage[] =>
+      b.recorder.received.map((r) => r.message).filter((m) => messageNumberOf(m) !== 1);
     await b.recorder.until(() => arrived().length === messages.length);
     assert.deepEqual(arrived(), messages);
     assert.equal(a.transport.stats().messagesSent, b.recorder.received.length);
@@ -173,7 +174,7 @@ function registerMessageTests(clusterTest: ClusterTest): void {
   });
 }
 
-function registerFailureTests(clusterTest: ClusterTest): void {
+function registerFailureTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a peer that restarts is reached again, and told apart by its incarnation", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -234,14 +235,14 @@ function registerFailureTests(clusterTest: ClusterTest): void {
 
   clusterTest("an address in use and an address of no form are typed errors", async (c) => {
     const a = await c.host({ host: 1 });
-    await assert.rejects(c.host({ host: 2, listenAddress: a.address }), codeIs("DL_ERR_ADDRESS_IN_USE"));
+    await assert.rejects(c.host({ host: 2, listenAddress: a.address }), matchesErrorCode("DL_ERR_ADDRESS_IN_USE"));
     for (const listenAddress of ["nonsense", "127.0.0.1:70000", "127.0.0.1:", ":1", "a b:1"]) {
-      await assert.rejects(c.host({ host: 2, listenAddress }), codeIs("DL_ERR_INVALID_ADDRESS"));
+      await assert.rejects(c.host({ host: 2, listenAddress }), matchesErrorCode("DL_ERR_INVALID_ADDRESS"));
     }
   });
 }
 
-function registerBadPeerTests(clusterTest: ClusterTest): void {
+function registerBadPeerTests(clusterTest: ClusterTestRegistrar): void {
   clusterTest("a bad block drops its whole frame and breaks the connection, typed on both sides", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
@@ -278,7 +279,7 @@ function registerBadPeerTests(clusterTest: ClusterTest): void {
 }
 
 /** Every transport must pass these tests, in which the hosts have different wire versions. */
-function registerVersionTests(clusterTest: ClusterTest): void {
+function registerVersionTests(clusterTest: ClusterTestRegistrar): void {
   for (const version of [1, 3]) {
     clusterTest(`a host that only speaks wire version ${version} is refused, typed on both sides`, async (c) => {
       const a = await c.host({ host: 1 });

@@ -5,7 +5,7 @@ import type { DetailedStats } from "../../transport/core.js";
 import type { TransportLimits } from "../../transport/limits.js";
 import type { Hello, Transport } from "../../transport/port.js";
 import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
-import { MemoryAddressBook, numberedMessage, Recorder } from "./suite-kit.js";
+import { MemoryAddressBook, numberedMessage, RecordingTransportHandler } from "./suite-kit.js";
 
 /** A transport with detailed counters. */
 export interface TestedTransport extends Transport {
@@ -23,7 +23,7 @@ export interface TransportHarness {
 }
 
 /** The options of one host in a transport test. `host` is a number from which the host's ids are derived. */
-export interface HostOptions {
+export interface TransportTestHostOptions {
   readonly host: number;
   readonly deploymentId?: number;
   readonly incarnation?: number;
@@ -34,16 +34,16 @@ export interface HostOptions {
 }
 
 /** A started host in a transport test: its transport, its identity, and the recorder of what it receives. */
-export interface TestHost {
+export interface TransportTestHost {
   readonly transport: TestedTransport;
-  readonly recorder: Recorder;
+  readonly recorder: RecordingTransportHandler;
   readonly hello: Hello;
   readonly hostId: string;
   readonly address: string;
 }
 
 /** The hosts of one test. They are closed at its end. */
-export class Cluster {
+export class TransportTestCluster {
   readonly harness: TransportHarness;
   readonly addressBook = new MemoryAddressBook();
   readonly #transports: Transport[] = [];
@@ -52,7 +52,7 @@ export class Cluster {
     this.harness = harness;
   }
 
-  async host(options: HostOptions): Promise<TestHost> {
+  async host(options: TransportTestHostOptions): Promise<TransportTestHost> {
     const [wireVersionMin, wireVersionMax] = options.wireVersions ?? [2, 2];
     const digits = String(options.host).padStart(12, "0");
     const local = {
@@ -72,13 +72,13 @@ export class Cluster {
       ...(options.limits === undefined ? {} : { limits: options.limits }),
     });
     this.#transports.push(transport);
-    const recorder = new Recorder();
+    const recorder = new RecordingTransportHandler();
     const { raftAddress } = await transport.start(recorder);
     this.addressBook.addresses.set(local.hostId, raftAddress);
     return { transport, recorder, hello: { ...local, raftAddress }, hostId: local.hostId, address: raftAddress };
   }
 
-  send(from: TestHost, target: string, ...messages: WireMessage[]): void {
+  send(from: TransportTestHost, target: string, ...messages: WireMessage[]): void {
     for (const message of messages) from.transport.send(target, message);
     from.transport.flush();
   }
@@ -93,7 +93,7 @@ export class Cluster {
   }
 
   /** Sends repeatedly, like a replica, until the condition holds. */
-  async sendUntil(from: TestHost, target: string, met: () => boolean): Promise<void> {
+  async sendUntil(from: TransportTestHost, target: string, met: () => boolean): Promise<void> {
     while (!met()) {
       this.send(from, target, numberedMessage(1));
       await this.delay(20);
@@ -106,4 +106,4 @@ export class Cluster {
 }
 
 /** A function that registers a test. The test's body gets a new cluster. */
-export type ClusterTest = (name: string, body: (cluster: Cluster) => Promise<void>) => void;
+export type ClusterTestRegistrar = (name: string, body: (cluster: TransportTestCluster) => Promise<void>) => void;

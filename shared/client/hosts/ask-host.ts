@@ -2,12 +2,12 @@
 
 import { type Access, openChannel } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
-import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
+import { buildHostProbeAnswer, type HostProbeAnswer } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
-import type { Connection } from "./connection.js";
-import { HostLink } from "./host-link.js";
-import { CONNECT_MS, HEALTHY_RESPONSE_MS } from "./timing.js";
+import type { MonitoredHostConnection } from "./connection.js";
+import { HostCallSender } from "./host-link.js";
+import { HEALTHY_RESPONSE_MS, HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
 
 /** Tells `askHost` which host to ask. That host answers with its ids and its replicas. */
 export interface HostIdentityRequest {
@@ -25,11 +25,14 @@ export interface HostIdentityRequest {
  * The answer of such a host is accepted, although its version is too old to be supported for anything else. Without
  * that answer, the command `recover` would mistake a running host for a lost one.
  */
-export async function askHost(access: Access, { apiAddress, about, signal }: HostIdentityRequest): Promise<HostAnswer> {
+export async function fetchHostIdentity(
+  access: Access,
+  { apiAddress, about, signal }: HostIdentityRequest,
+): Promise<HostProbeAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
   const channel = openChannel(apiAddress, access);
   const limit = {
-    timeoutMs: about === undefined ? CONNECT_MS : CONNECT_MS + HEALTHY_RESPONSE_MS,
+    timeoutMs: about === undefined ? HOST_CONNECT_TIMEOUT_MS : HOST_CONNECT_TIMEOUT_MS + HEALTHY_RESPONSE_MS,
     ...(signal && { signal }),
   };
   try {
@@ -41,7 +44,7 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
   } catch (error) {
     if (about !== undefined || !isOpError(error) || error.code !== "DL_ERR_NOT_IMPLEMENTED") throw error;
     const info = await channel.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
-    return hostAnswerOf(nodeHostInfoFromWire(info));
+    return buildHostProbeAnswer(nodeHostInfoFromWire(info));
   } finally {
     channel.close();
   }
@@ -51,10 +54,10 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
  * Asks a host which deployment it belongs to. Resolves to 0 if the host names no deployment. Rejects with an OpError if
  * the host does not answer. The connection stays open unless `signal` aborts.
  */
-export async function askDeployment(connection: Connection, signal: AbortSignal): Promise<number> {
-  const link = new HostLink(connection);
+export async function fetchHostDeploymentId(connection: MonitoredHostConnection, signal: AbortSignal): Promise<number> {
+  const link = new HostCallSender(connection);
   // Each call gets a separate derived signal, because Node warns about many listeners on a single signal.
-  const limit = { timeoutMs: CONNECT_MS, signal: AbortSignal.any([signal]) };
+  const limit = { timeoutMs: HOST_CONNECT_TIMEOUT_MS, signal: AbortSignal.any([signal]) };
   const close = (): void => link.close();
   limit.signal.addEventListener("abort", close);
   try {

@@ -9,7 +9,7 @@
 
 import { OverloadPeriod } from "../../overload-period.js";
 import type { ShardId } from "../../types/ids.js";
-import { GRACE_MS } from "./timing.js";
+import { ANSWER_GRACE_MS } from "./timing.js";
 
 /**
  * Applies to a lane (a queue of unsent calls to one shard) that is not overloaded yet. Such a lane may reject a new
@@ -37,7 +37,7 @@ const OVERLOAD_WAIT_SHARE = 0.1;
  */
 const HOT_CALLS = 16;
 
-/** A call as `CallQueue` sees it, from when it is queued until it is answered. */
+/** A call as `HostCallQueue` sees it, from when it is queued until it is answered. */
 export interface QueuedCall {
   /** When the call was added to the queue. */
   readonly askedMs: number;
@@ -72,16 +72,16 @@ export interface QueuedCall {
   weight: number;
   /**
    * The total `weight` of the calls that were ahead of this call when it was queued: the sent and unanswered calls of
-   * its shard, and the earlier calls in its queue (lane). `CallQueue` sets it.
+   * its shard, and the earlier calls in its queue (lane). `HostCallQueue` sets it.
    */
   ahead?: number;
-  /** True if the call was sent, and the client has stopped waiting for its answer. `CallQueue` sets it. */
+  /** True if the call was sent, and the client has stopped waiting for its answer. `HostCallQueue` sets it. */
   isAbandoned?: boolean;
   /** True if the caller already has its result. The queue does not send such a call. */
   readonly isSettled: boolean;
 }
 
-/** The current load and progress of a shard, from which a `CallLane` estimates how long a new call would wait. */
+/** The current load and progress of a shard, from which a `ShardCallQueue` estimates how long a new call would wait. */
 export interface ShardProgress {
   /** The total weight of the shard's calls that are sent and not answered. */
   readonly open: number;
@@ -91,7 +91,7 @@ export interface ShardProgress {
 }
 
 /** A FIFO queue of the client's unsent calls to one shard. It also decides when calls wait too long. */
-export class CallLane<Call extends QueuedCall> {
+export class ShardCallQueue<Call extends QueuedCall> {
   /** The queue consists of two stacks, because `Array.shift` moves all elements of a long array. */
   #in: Call[] = [];
   /** The oldest calls, in reverse order, so that the next one is taken with `pop`. */
@@ -139,7 +139,7 @@ export class CallLane<Call extends QueuedCall> {
   }
 
   /** Moves the calls of one object to the end of `other`. Both lanes keep the order of their calls. */
-  moveTo(other: CallLane<Call>, key: string | undefined): void {
+  moveTo(other: ShardCallQueue<Call>, key: string | undefined): void {
     const calls = this.#out.reverse().concat(this.#in);
     const aheadThere = other.weight;
     this.#out = [];
@@ -206,5 +206,5 @@ export class CallLane<Call extends QueuedCall> {
  * that sending would only turn a safe rejection into an unknown outcome.
  */
 function waitMaxMs(timeoutMs: number): number {
-  return timeoutMs - Math.min(GRACE_MS, timeoutMs / 8);
+  return timeoutMs - Math.min(ANSWER_GRACE_MS, timeoutMs / 8);
 }

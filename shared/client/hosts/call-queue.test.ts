@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { QueuedCall } from "./call-lane.js";
-import { CallQueue, QUEUED_CALLS_MAX, SHARD_WINDOW_BYTES } from "./call-queue.js";
+import { HostCallQueue, QUEUED_CALLS_MAX, SHARD_WINDOW_BYTES } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -12,7 +12,7 @@ interface Call extends QueuedCall {
 function open(calls: number, bytes = 1_000) {
   const sent: Call[] = [];
   const rejected: string[] = [];
-  const queue = new CallQueue<Call>(
+  const queue = new HostCallQueue<Call>(
     (call) => void sent.push(call),
     ({ name }) => void rejected.push(name),
   );

@@ -16,7 +16,7 @@
  * those bytes before it reaches a small call to another shard.
  */
 import type { ShardId } from "../../types/ids.js";
-import { CallLane, type QueuedCall } from "./call-lane.js";
+import { type QueuedCall, ShardCallQueue } from "./call-lane.js";
 import { NEVER } from "./fate.js";
 
 /**
@@ -45,11 +45,11 @@ interface Shard<Call extends QueuedCall> {
   abandoned: number;
   smallBytes: number;
   largeBytes: number;
-  readonly main: CallLane<Call>;
-  hot: CallLane<Call> | undefined;
-  large: CallLane<Call> | undefined;
+  readonly main: ShardCallQueue<Call>;
+  hot: ShardCallQueue<Call> | undefined;
+  large: ShardCallQueue<Call> | undefined;
   /** The lanes that exist. The lane that sent most recently comes last. */
-  readonly lanes: CallLane<Call>[];
+  readonly lanes: ShardCallQueue<Call>[];
   /**
    * A credit with which the main lane can still send while the shard is above its share of the window (see `#mayPass`).
    * During that time, the credit grows by 1 whenever an answer frees a window slot. Each call that is sent costs 2. So
@@ -64,7 +64,7 @@ interface Shard<Call extends QueuedCall> {
  * Holds a client's calls to one host until they fit into the host's flow-control window, and rejects them under
  * overload.
  */
-export class CallQueue<Call extends QueuedCall> {
+export class HostCallQueue<Call extends QueuedCall> {
   readonly #send: (call: Call, nowMs: number) => void;
   readonly #reject: (call: Call) => void;
   readonly #shards = new Map<ShardId, Shard<Call>>();
@@ -223,7 +223,7 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** Returns the next lane in round-robin order whose first call may be sent. */
-  #nextLaneOf(shard: Shard<Call>): CallLane<Call> | undefined {
+  #nextLaneOf(shard: Shard<Call>): ShardCallQueue<Call> | undefined {
     if (this.#mayPass(shard)) return shard.main;
     for (const lane of shard.lanes) {
       const { first } = lane;
@@ -233,7 +233,7 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** Removes settled and expired calls from the front of the lane, and rejects the expired calls. */
-  #dropExpired(lane: CallLane<Call>): void {
+  #dropExpired(lane: ShardCallQueue<Call>): void {
     for (let call = lane.first; call !== undefined; call = lane.first) {
       if (!call.isSettled && !lane.hasExpired(call, this.#nowMs)) return;
       this.#takeFirst(lane);
@@ -243,7 +243,7 @@ export class CallQueue<Call extends QueuedCall> {
     }
   }
 
-  #takeFirst(lane: CallLane<Call>): void {
+  #takeFirst(lane: ShardCallQueue<Call>): void {
     lane.shift();
     this.#waiting -= 1;
   }
@@ -252,7 +252,7 @@ export class CallQueue<Call extends QueuedCall> {
    * Returns when the lane last made progress. If the lane's shard has used up its share of the window, only answers for
    * that shard let the lane advance. If the shard is within its share, an answer for any shard counts as progress.
    */
-  #progressMsOf(shard: Shard<Call>, { first }: CallLane<Call>): number {
+  #progressMsOf(shard: Shard<Call>, { first }: ShardCallQueue<Call>): number {
     return first !== undefined && this.#maySend(shard, first) ? this.#servedMs : shard.servedMs;
   }
 
@@ -349,7 +349,7 @@ export class CallQueue<Call extends QueuedCall> {
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
-      const main = new CallLane<Call>();
+      const main = new ShardCallQueue<Call>();
       shard = {
         shardId,
         open: 0,
@@ -382,7 +382,7 @@ function hasWaiting({ lanes }: Shard<QueuedCall>): boolean {
   return false;
 }
 
-function laneOf<Call extends QueuedCall>(shard: Shard<Call>, call: Call): CallLane<Call> {
+function laneOf<Call extends QueuedCall>(shard: Shard<Call>, call: Call): ShardCallQueue<Call> {
   const { main, hot, large } = shard;
   if (hot?.has(call.key) === true) return hot;
   if (large?.has(call.key) === true) return large;
@@ -391,8 +391,8 @@ function laneOf<Call extends QueuedCall>(shard: Shard<Call>, call: Call): CallLa
   return shard.large;
 }
 
-function addLane<Call extends QueuedCall>({ lanes }: Shard<Call>): CallLane<Call> {
-  const lane = new CallLane<Call>();
+function addLane<Call extends QueuedCall>({ lanes }: Shard<Call>): ShardCallQueue<Call> {
+  const lane = new ShardCallQueue<Call>();
   lanes.push(lane);
   return lane;
 }

@@ -6,15 +6,15 @@ import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { REAL_CLIENT_ENV } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import type { CallsReplySent, CallsRequestSent } from "../../wire/index.js";
+import type { OutgoingCallsReply, OutgoingCallsRequest } from "../../wire/index.js";
 import { SHARD_WINDOW_BYTES } from "./call-queue.js";
-import type { Connection } from "./connection.js";
+import type { MonitoredHostConnection } from "./connection.js";
 import { NEVER } from "./fate.js";
-import { HostLink } from "./host-link.js";
-import { Liveness } from "./liveness.js";
+import { HostCallSender } from "./host-link.js";
+import { HostLivenessMonitor } from "./liveness.js";
 import { innerRequestOf, type RepeatableCall, type StreamCallRequest } from "./open-calls.js";
 
-const GREETING: CallsReplySent = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
+const GREETING: OutgoingCallsReply = { windowCalls: 100, windowBytes: 1_000, takesBlocks: true };
 
 function parentOf({ propose }: StreamCallRequest, endMs: number, remainingMs: number): RepeatableCall {
   return {
@@ -32,21 +32,21 @@ function openLink(t: TestContext, { greets = true, answersPings = true, accepts 
   t.mock.method(performance, "now", () => nowMs);
   t.mock.timers.enable({ apis: ["setInterval", "setTimeout"] });
   const streams: PassThrough[] = [];
-  const written: CallsRequestSent[] = [];
+  const written: OutgoingCallsRequest[] = [];
   const openCalls = () => {
     const stream = new PassThrough({ objectMode: true });
     if (streams.push(stream) > 1 || greets) stream.push(GREETING);
     const cancel = () => stream.destroy(Object.assign(new Error(), { code: 1, details: "" }));
-    return Object.assign(stream, { write: (message: CallsRequestSent) => written.push(message), cancel });
+    return Object.assign(stream, { write: (message: OutgoingCallsRequest) => written.push(message), cancel });
   };
   const env = REAL_CLIENT_ENV;
-  const liveness = new Liveness(env, {
+  const liveness = new HostLivenessMonitor(env, {
     ping: async () => answersPings,
     hadTraffic: () => false,
     acceptsConnection: async () => accepts,
   });
   const connection = { address: "host", env, liveness, channel: { openCalls }, ready: async () => {}, silence() {} };
-  const link = new HostLink(connection as unknown as Connection);
+  const link = new HostCallSender(connection as unknown as MonitoredHostConnection);
   return {
     link,
     streams,

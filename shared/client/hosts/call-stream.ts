@@ -1,7 +1,7 @@
 /**
  * The client's side of a call stream: a bidirectional gRPC stream that carries many calls to one host. Calls made in
  * the same event loop iteration are sent in one message. Within a message, the calls to objects are packed into one
- * batch, called a block, for each shard. CallQueue limits how many unanswered calls the host has at a time.
+ * batch, called a block, for each shard. HostCallQueue limits how many unanswered calls the host has at a time.
  *
  * Invariants: a call that was not sent has no effect, and ends with the outcome `rejected`. A call that was sent and
  * not answered ends with the outcome `unknown`, unless the host says that it did not accept the call.
@@ -12,43 +12,43 @@ import type { CallsDuplex } from "../../access/index.js";
 import { MalformedError } from "../../codec/bytes.js";
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { hasReason, isOpError, OpError } from "../../errors.js";
+import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { unpackAnswers } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { peerTooOldMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { cancelStreamQuietly } from "../../wire/grpc.js";
 import {
-  type AnswerSent,
-  type CallsReplySent,
-  type CallsRequestSent,
+  errorFromGrpcStatus,
   errorFromWire,
   errorWithOutcome,
-  opErrorOf,
+  type OutgoingAnswer,
+  type OutgoingCallsReply,
+  type OutgoingCallsRequest,
 } from "../../wire/index.js";
-import { CallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
-import type { Connection } from "./connection.js";
+import { HostCallQueue, QUEUED_CALLS_MAX } from "./call-queue.js";
+import type { MonitoredHostConnection } from "./connection.js";
 import { decideAttemptAction, NEVER } from "./fate.js";
-import { CallBatchingPolicy, HANGING_MS } from "./gathering.js";
+import { CallBatchingPolicy, HANGING_CALL_THRESHOLD_MS } from "./gathering.js";
 import {
+  type BatchedObjectCall,
   CallBlock,
   type CallLimit,
   copyToNewBuffer,
   createObjectReply,
   createSingleCall,
-  isPacked,
+  isBatchedObjectCall,
   knownLeaderFromWire,
   type ObjectReply,
   OpenCall,
   objectReplyFromWire,
-  type PackedCall,
   type Settler,
   type SingleCall,
   type SingleCallHandlers,
   type StreamCallRequest,
-  singleToWire,
+  singleCallToWire,
 } from "./open-calls.js";
-import { CONNECT_MS, GRACE_MS, POLL_MS } from "./timing.js";
+import { ANSWER_GRACE_MS, HOST_CONNECT_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "./timing.js";
 
 /** The rejection of a call that would wait too long in this client. */
 export class BacklogError extends OpError {
@@ -122,15 +122,15 @@ const MESSAGE_BYTES = 1024 * 1024;
  */
 const ASK_WAIT_MS = 500;
 
-type Call = SingleCall | PackedCall;
+type Call = SingleCall | BatchedObjectCall;
 
 /** The client's end of one bidirectional gRPC stream that carries many calls to one host, with flow control. */
 export class CallStream {
   readonly #env: ClientEnv;
   readonly #duplex: CallsDuplex;
-  readonly #connection: Connection;
+  readonly #connection: MonitoredHostConnection;
   readonly #leaveLiveness: () => void;
-  readonly #queue = new CallQueue<Call>(
+  readonly #queue = new HostCallQueue<Call>(
     (call, nowMs) => this.#send(call, nowMs),
     (call) => this.#rejectSoon(call),
   );
@@ -181,7 +181,7 @@ export class CallStream {
   #isMute = false;
   #isEnded = false;
 
-  private constructor(duplex: CallsDuplex, connection: Connection) {
+  private constructor(duplex: CallsDuplex, connection: MonitoredHostConnection) {
     this.#env = connection.env;
     this.#duplex = duplex;
     this.#connection = connection;
@@ -191,14 +191,14 @@ export class CallStream {
         if (connection.leavesSilent) this.#rejectWaiting(connection.silence());
       },
     });
-    this.#timer = this.#env.timers.every(POLL_MS, () => this.#tick());
+    this.#timer = this.#env.timers.every(OPEN_CALL_POLL_MS, () => this.#tick());
   }
 
   /**
    * Resolves when the host has granted the first window; no call is sent before. Rejects with DL_ERR_NOT_IMPLEMENTED if
    * the host is of version 0.1.
    */
-  static open(connection: Connection, metadata: Metadata): Promise<CallStream> {
+  static open(connection: MonitoredHostConnection, metadata: Metadata): Promise<CallStream> {
     const duplex = connection.channel.openCalls(metadata);
     const stream = new CallStream(duplex, connection);
     return new Promise((resolve, reject) => {
@@ -206,7 +206,7 @@ export class CallStream {
         reject(reason);
         stream.#end(reason);
       };
-      duplex.on("data", (reply: CallsReplySent) => {
+      duplex.on("data", (reply: OutgoingCallsReply) => {
         try {
           stream.#take(reply);
         } catch (error) {
@@ -216,7 +216,7 @@ export class CallStream {
         }
         resolve(stream);
       });
-      duplex.on("error", (error: ServiceError) => end(opErrorOf(error)));
+      duplex.on("error", (error: ServiceError) => end(errorFromGrpcStatus(error)));
       duplex.on("end", () => end(new OpError("DL_ERR_UNREACHABLE", "the host ended the stream")));
     });
   }
@@ -242,8 +242,8 @@ export class CallStream {
   }
 
   /**
-   * Like `ask`, but packs an object call into a block with other calls of its shard. `isPackable` must be true for the
-   * call.
+   * Like `ask`, but packs an object call into a block with other calls of its shard. `isPackableCall` must be true for
+   * the call.
    */
   askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const call = new OpenCall(content.shardId, content, settler, limit);
@@ -282,7 +282,7 @@ export class CallStream {
   #send(call: Call, nowMs: number): void {
     call.isSent = true;
     call.startedMs = nowMs;
-    if (!isPacked(call)) {
+    if (!isBatchedObjectCall(call)) {
       const separate = call.transport?.sendSeparately?.(call.leftMs(nowMs), call.limitMs);
       if (separate !== undefined) {
         void this.#awaitSeparate(call, separate);
@@ -306,7 +306,7 @@ export class CallStream {
    * Waits for the answer of a call that was sent as a separate gRPC call. Such a call has its own timeout, and
    * continues even if the stream ends.
    */
-  async #awaitSeparate(call: SingleCall, answer: Promise<AnswerSent>): Promise<void> {
+  async #awaitSeparate(call: SingleCall, answer: Promise<OutgoingAnswer>): Promise<void> {
     let isServed = true;
     this.#separateWeight += call.weight;
     try {
@@ -373,22 +373,22 @@ export class CallStream {
     const nowMs = this.#env.now();
     const firstId = this.#lastId - this.#outgoing.length + 1;
     const calls = this.#outgoing.map((sent, i) =>
-      sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleToWire(sent, firstId + i, nowMs),
+      sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleCallToWire(sent, firstId + i, nowMs),
     );
-    this.#duplex.write({ calls, shed: this.#takeShed() } satisfies CallsRequestSent);
+    this.#duplex.write({ calls, shed: this.#takeShed() } satisfies OutgoingCallsRequest);
     this.#outgoing = [];
     this.#outgoingBytes = 0;
     this.#outgoingWeight = 0;
   }
 
-  #takeShed(): NonNullable<CallsRequestSent["shed"]> | null {
+  #takeShed(): NonNullable<OutgoingCallsRequest["shed"]> | null {
     if (this.#shed.size === 0) return null;
     const shed = [...this.#shed].map(([shardId, calls]) => ({ shardId, calls }));
     this.#shed.clear();
     return shed;
   }
 
-  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks, waits }: CallsReplySent): void {
+  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks, waits }: OutgoingCallsReply): void {
     if (takesBlocks === true) this.#takesBlocks = true;
     const nowMs = this.#env.now();
     this.#usedMs = nowMs;
@@ -402,14 +402,14 @@ export class CallStream {
     if (this.#wait !== undefined && this.#waitMs() === 0) this.#schedule();
   }
 
-  #onAnswer(answer: AnswerSent): void {
+  #onAnswer(answer: OutgoingAnswer): void {
     const id = answer.id ?? 0;
     const sent = this.#open.get(id);
     if (sent === undefined) return;
     const latencyMs = this.#usedMs - sent.sentMs;
     this.#gathering.onAnswer(latencyMs);
     // Hosts before version 0.9 do not report their queue waits, so a slow answer's latency also counts as a wait.
-    if (latencyMs >= GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
+    if (latencyMs >= ANSWER_GRACE_MS && !answer.error) this.#noteWait(sent.shardId, latencyMs);
     const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
   }
@@ -419,7 +419,7 @@ export class CallStream {
   }
 
   /** Returns false if more of the answer follows. */
-  #answerSingle(call: SingleCall, answer: AnswerSent): boolean {
+  #answerSingle(call: SingleCall, answer: OutgoingAnswer): boolean {
     const { read, error } = answer;
     if (answer.more === true) call.parts ??= [];
     if (read?.data) call.parts?.push(read.data);
@@ -441,7 +441,7 @@ export class CallStream {
    * Settles the calls of the block that this answer covers. Returns false while the block has unanswered calls. Throws
    * MalformedError.
    */
-  #answerBlock(block: CallBlock, answer: AnswerSent): boolean {
+  #answerBlock(block: CallBlock, answer: OutgoingAnswer): boolean {
     const { objectBlock, error, position } = answer;
     if (objectBlock) {
       const leader = knownLeaderFromWire(objectBlock);
@@ -457,7 +457,7 @@ export class CallStream {
     return block.isAnswered;
   }
 
-  #answered(block: CallBlock, position: number, failure?: OpError): PackedCall | undefined {
+  #answered(block: CallBlock, position: number, failure?: OpError): BatchedObjectCall | undefined {
     const call = block.take(position);
     if (call === undefined) return undefined;
     call.isAnswered = true;
@@ -465,8 +465,8 @@ export class CallStream {
     return call;
   }
 
-  #leaveWindow(call: SingleCall | PackedCall, failure: OpError | undefined): void {
-    if (failure !== undefined && hasReason(failure, "overloaded")) this.#queue.onHostOverloaded(call);
+  #leaveWindow(call: SingleCall | BatchedObjectCall, failure: OpError | undefined): void {
+    if (failure !== undefined && hasErrorReason(failure, "overloaded")) this.#queue.onHostOverloaded(call);
     this.#queue.answered(call, failure?.retryable !== true);
   }
 
@@ -519,7 +519,7 @@ export class CallStream {
     let hanging = 0;
     const check = (call: Call | undefined): void => {
       if (call === undefined) return;
-      if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
+      if (call.askedMs + HANGING_CALL_THRESHOLD_MS <= nowMs) hanging += call.weight;
       if (this.#waits.size > 0) this.#updateProgress(call, nowMs);
       const quietMs = nowMs - Math.max(call.startedMs, call.progressMs, this.#askedWaitsMs);
       if (quietMs >= (call.isSettled ? ASK_WAIT_MS : Math.min(ASK_WAIT_MS, call.limitMs / 2)))
@@ -538,7 +538,7 @@ export class CallStream {
     this.#waits.clear();
     if (slowShardIds.size === 0 || this.#isEnded || state.isSilent) return;
     this.#askedWaitsMs = nowMs;
-    this.#duplex.write({ slowShardIds: [...slowShardIds] } satisfies CallsRequestSent);
+    this.#duplex.write({ slowShardIds: [...slowShardIds] } satisfies OutgoingCallsRequest);
   }
 
   /**
@@ -580,10 +580,10 @@ export class CallStream {
   }
 
   /**
-   * Stops using the stream if it is mute: a reply is overdue for longer than `CONNECT_MS`, although the host answers
-   * pings. That happens when a proxy has lost the stream. The time is measured by counting calls of `#tick`, one every
-   * `POLL_MS`, so that a pause of this process does not count. Later calls get another stream. Calls that were already
-   * sent keep waiting until their timeout, because the host may only be slow.
+   * Stops using the stream if it is mute: a reply is overdue for longer than `HOST_CONNECT_TIMEOUT_MS`, although the
+   * host answers pings. That happens when a proxy has lost the stream. The time is measured by counting calls of
+   * `#tick`, one every `OPEN_CALL_POLL_MS`, so that a pause of this process does not count. Later calls get another
+   * stream. Calls that were already sent keep waiting until their timeout, because the host may only be slow.
    */
   #leaveIfMute(): void {
     const { liveness, isClosed } = this.#connection;
@@ -595,7 +595,7 @@ export class CallStream {
     if (!this.#owesReply) return;
     const isOpening = this.#usedMs === Number.POSITIVE_INFINITY;
     this.#owingTicks = liveness.isSilent() || (isOpening && liveness.hasTraffic) ? 0 : this.#owingTicks + 1;
-    if (this.#owingTicks * POLL_MS < CONNECT_MS) return;
+    if (this.#owingTicks * OPEN_CALL_POLL_MS < HOST_CONNECT_TIMEOUT_MS) return;
     this.#flush();
     this.#isMute = true;
     this.#isEnded = true;

@@ -5,10 +5,10 @@
 
 import { type Access, clientEnvOf, type HostChannel, openChannel } from "../../access/index.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { detailOf, isOpError, OpError } from "../../errors.js";
+import { errorDetailOf, isOpError, OpError } from "../../errors.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
-import { Liveness } from "./liveness.js";
-import { CONNECT_MS } from "./timing.js";
+import { HostLivenessMonitor } from "./liveness.js";
+import { HOST_CONNECT_TIMEOUT_MS } from "./timing.js";
 
 /** A call was not sent, or a watch has ended, because its host does not even answer pings. */
 export class SilentHostError extends OpError {
@@ -18,11 +18,11 @@ export class SilentHostError extends OpError {
 }
 
 /** A client's gRPC channel to one host, together with the detection of whether that host still responds. */
-export class Connection {
+export class MonitoredHostConnection {
   readonly address: string;
   readonly env: ClientEnv;
   readonly channel: HostChannel;
-  readonly liveness: Liveness;
+  readonly liveness: HostLivenessMonitor;
   /** True if the caller can use other hosts, so calls do not wait for this host while it is silent. */
   readonly leavesSilent: boolean;
   readonly #closed = new AbortController();
@@ -36,11 +36,11 @@ export class Connection {
     this.address = address;
     this.env = clientEnvOf(access);
     this.channel = openChannel(address, access);
-    this.liveness = new Liveness(this.env, {
+    this.liveness = new HostLivenessMonitor(this.env, {
       ping: () => this.#ping(),
       hadTraffic: this.channel.watchTraffic(),
       onSilent,
-      acceptsConnection: onSilent && (() => this.channel.probe(CONNECT_MS)),
+      acceptsConnection: onSilent && (() => this.channel.probe(HOST_CONNECT_TIMEOUT_MS)),
     });
     this.leavesSilent = onSilent !== undefined;
   }
@@ -67,10 +67,10 @@ export class Connection {
   async ready(timeoutMs: number): Promise<void> {
     if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     if (this.isConnected) return;
-    const problem = await this.awaiting(this.channel.connect(Math.min(timeoutMs, CONNECT_MS)));
+    const problem = await this.awaiting(this.channel.connect(Math.min(timeoutMs, HOST_CONNECT_TIMEOUT_MS)));
     if (problem === undefined) return;
     // The call was not sent, so even a write can safely go to another host.
-    const why = problem.code === "DL_ERR_UNREACHABLE" ? detailOf(problem) : problem.message;
+    const why = problem.code === "DL_ERR_UNREACHABLE" ? errorDetailOf(problem) : problem.message;
     const what = problem.code === "DL_ERR_TIMEOUT" || why === "" ? this.address : `${this.address}: ${why}`;
     throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
   }
@@ -91,7 +91,11 @@ export class Connection {
   /** Resolves to true if the host answers a ping. An error from the host counts as an answer, too. */
   async #ping(): Promise<boolean> {
     try {
-      await this.channel.call(NODE_HOST_SERVICE.ping, {}, { timeoutMs: CONNECT_MS, signal: this.#closed.signal });
+      await this.channel.call(
+        NODE_HOST_SERVICE.ping,
+        {},
+        { timeoutMs: HOST_CONNECT_TIMEOUT_MS, signal: this.#closed.signal },
+      );
       return true;
     } catch (error) {
       return isOpError(error) && error.code !== "DL_ERR_TIMEOUT" && error.code !== "DL_ERR_UNREACHABLE";

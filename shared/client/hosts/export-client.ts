@@ -5,16 +5,16 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE } from "../../wire/index.js";
-import { Connection } from "./connection.js";
-import { createCallLimit, HostLink } from "./host-link.js";
+import { MonitoredHostConnection } from "./connection.js";
+import { createCallLimit, HostCallSender } from "./host-link.js";
 
 /** Downloads exports of shards from one host, and uploads them to it. See proto/backups.proto for the requests. */
 export class ExportClient {
-  readonly #link: HostLink;
+  readonly #link: HostCallSender;
 
   /** Connects at the first call. */
   constructor(address: string, access: ClientAccess | Access) {
-    this.#link = new HostLink(new Connection(address, Access.of(access)));
+    this.#link = new HostCallSender(new MonitoredHostConnection(address, Access.of(access)));
   }
 
   /**

@@ -10,7 +10,7 @@
  * The functions in this file have no side effects. All times are milliseconds on the client's clock.
  */
 import { LIMITS } from "../../limits.js";
-import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, SILENCE_MS } from "./timing.js";
+import { DEFAULT_TIMEOUT_MS, HEALTHY_RESPONSE_MS, HOST_SILENCE_TIMEOUT_MS } from "./timing.js";
 
 /**
  * What to do with an unanswered attempt of a call:
@@ -72,15 +72,18 @@ export function decideAttemptAction(
   if (!isOverdue && !host.isSilent) return "wait";
   // This process was paused during the attempt, so wait a little longer. The answer may have arrived without being read
   // yet, and a host in the same process was paused too.
-  if (startedMs < host.pausedMs && nowMs < Math.min(host.pausedMs + SILENCE_MS, endMs - HEALTHY_RESPONSE_MS))
+  if (
+    startedMs < host.pausedMs &&
+    nowMs < Math.min(host.pausedMs + HOST_SILENCE_TIMEOUT_MS, endMs - HEALTHY_RESPONSE_MS)
+  )
     return "wait";
   if (!attempt.isSent || attempt.holdUntilMs === NEVER) return "move";
   if (!isOverdue) return "hold";
   if (startedMs > host.blockedFromMs) return "move";
   // Compute when the answer is due. By default, a command blocks its host for at most `objectCommandMs`, because a
-  // watchdog then terminates the host. Add `SILENCE_MS`, because a host that was blocked may need to find the new
-  // leader before it can answer.
-  const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + SILENCE_MS;
+  // watchdog then terminates the host. Add `HOST_SILENCE_TIMEOUT_MS`, because a host that was blocked may need to find
+  // the new leader before it can answer.
+  const answerDueMs = Math.min(host.blockedToMs, startedMs + LIMITS.objectCommandMs) + HOST_SILENCE_TIMEOUT_MS;
   return nowMs < Math.min(answerDueMs, attempt.holdUntilMs) ? "hold" : "move";
 }
 

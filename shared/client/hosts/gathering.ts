@@ -15,7 +15,7 @@ const ENOUGH_CALLS = 128;
 /** The most time that a call may lose in order to join other calls in one message or in one batch of object calls. */
 export const BATCH_DELAY_MAX_MS = 10;
 /** A call that has been unanswered for this long counts as hanging. New calls are not delayed for its sake. */
-export const HANGING_MS = 100;
+export const HANGING_CALL_THRESHOLD_MS = 100;
 
 /** Decides how long a client delays new calls to a host, so that more calls can share one message. */
 export class CallBatchingPolicy {
@@ -33,7 +33,10 @@ export class CallBatchingPolicy {
     if (latencyMs < this.#shortestSinceMs) this.#shortestSinceMs = latencyMs;
   }
 
-  /** Starts a new measuring period. `hanging` is the number of calls that have been open longer than `HANGING_MS`. */
+  /**
+   * Starts a new measuring period. `hanging` is the number of calls that have been open longer than
+   * `HANGING_CALL_THRESHOLD_MS`.
+   */
   tick(hanging: number): void {
     this.#hanging = hanging;
     if (this.#shortestSinceMs < Number.POSITIVE_INFINITY) this.#shortestMs = this.#shortestSinceMs;

@@ -4,7 +4,7 @@
  */
 
 import { Access, type ClientAccess } from "../../access/index.js";
-import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputBytes, inputBytesList } from "../../input/input-bytes.js";
 import type { ObjectCall, ObjectListing } from "../../objects/port.js";
@@ -15,14 +15,14 @@ import type { ReplicaConfig } from "../../types/replica-config.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import {
-  type AnswerSent,
   membershipFromWire,
   NODE_HOST_SERVICE,
   nodeHostInfoFromWire,
+  type OutgoingAnswer,
   registryChangeFromWire,
 } from "../../wire/index.js";
-import { Connection } from "./connection.js";
-import { type ClientCallOptions, checkUint, createAttemptLimit, createCallLimit, HostLink } from "./host-link.js";
+import { MonitoredHostConnection } from "./connection.js";
+import { type ClientCallOptions, checkUint, createAttemptLimit, createCallLimit, HostCallSender } from "./host-link.js";
 import {
   copyToNewBuffer,
   type ObjectReply,
@@ -89,9 +89,9 @@ interface Change {
   readonly configChangeIndex: Index;
 }
 
-const PROPOSE_OPTIONS = { ...CALL_OPTIONS, session: true } as const;
-const READ_OPTIONS = { ...CALL_OPTIONS, stale: true, maxAgeMs: true } as const;
-const WATCH_OPTIONS = { ...CALL_OPTIONS, after: true } as const;
+const PROPOSE_OPTIONS = { ...CALL_OPTION_NAMES, session: true } as const;
+const READ_OPTIONS = { ...CALL_OPTION_NAMES, stale: true, maxAgeMs: true } as const;
+const WATCH_OPTIONS = { ...CALL_OPTION_NAMES, after: true } as const;
 
 type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 
@@ -101,25 +101,25 @@ type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
  */
 export class HostClient {
   readonly address: string;
-  readonly #link: HostLink;
-  readonly #check = new OptionCheck("HostClient");
+  readonly #link: HostCallSender;
+  readonly #check = new IgnoredOptionWarner("HostClient");
 
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
   constructor(address: string, access?: ClientAccess | Access);
   /** @internal */
-  constructor(address: string, access: Access, link: HostLink);
-  constructor(address: string, access: ClientAccess | Access = {}, link?: HostLink) {
+  constructor(address: string, access: Access, link: HostCallSender);
+  constructor(address: string, access: ClientAccess | Access = {}, link?: HostCallSender) {
     this.address = address;
-    this.#link = link ?? new HostLink(new Connection(address, Access.of(access)));
+    this.#link = link ?? new HostCallSender(new MonitoredHostConnection(address, Access.of(access)));
   }
 
   /** @internal */
-  get link(): HostLink {
+  get link(): HostCallSender {
     return this.#link;
   }
 
   /** @internal */
-  get connection(): Connection {
+  get connection(): MonitoredHostConnection {
     return this.#link.connection;
   }
 
@@ -645,7 +645,7 @@ export class HostClient {
   }
 }
 
-function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
+function proposeAnswerOf({ propose: reply }: OutgoingAnswer): ProposeAnswer {
   const value = reply?.value ?? 0;
   const data = copyToNewBuffer(reply?.data);
   const index = reply?.index ?? 0;
@@ -653,7 +653,7 @@ function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
   return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } };
 }
 
-function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
+function readAnswerOf({ read: reply }: OutgoingAnswer): Uint8Array | undefined {
   return reply?.found === true ? copyToNewBuffer(reply.data) : undefined;
 }
 

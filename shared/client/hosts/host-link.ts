@@ -7,18 +7,18 @@
 import { Metadata } from "@grpc/grpc-js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { isPackable } from "../../objects/call-block.js";
+import { isPackableCall } from "../../objects/call-block.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
 import {
-  type AnswerSent,
   callPayloadBytes,
   errorWithOutcome,
   type Method,
   NODE_HOST_SERVICE,
+  type OutgoingAnswer,
 } from "../../wire/index.js";
 import { CallStream, OldHostError } from "./call-stream.js";
-import type { Connection } from "./connection.js";
+import type { MonitoredHostConnection } from "./connection.js";
 import { type AttemptState, decideAttemptAction } from "./fate.js";
 import { LatestValueBuffer } from "./newest.js";
 import {
@@ -32,7 +32,13 @@ import {
   type StreamCallRequest,
   settleWith,
 } from "./open-calls.js";
-import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
+import {
+  ANSWER_GRACE_MS,
+  DEFAULT_TIMEOUT_MS,
+  HOST_CONNECT_TIMEOUT_MS,
+  HOST_SILENCE_TIMEOUT_MS,
+  OPEN_CALL_POLL_MS,
+} from "./timing.js";
 
 /**
  * Proposals and reads above this size are sent as separate gRPC calls, because they would delay the calls behind them
@@ -41,16 +47,16 @@ import { CONNECT_MS, DEFAULT_TIMEOUT_MS, GRACE_MS, POLL_MS, SILENCE_MS } from ".
 const STREAMED_BYTES_MAX = 256 * 1024;
 
 /** Sends one caller's calls to one host, on a call stream or as separate gRPC calls. It never retries. */
-export class HostLink {
+export class HostCallSender {
   readonly address: string;
-  readonly connection: Connection;
+  readonly connection: MonitoredHostConnection;
   readonly #metadata: Metadata;
   /** Carries proposals and reads. */
   #stream: CallStream | undefined;
   #opening: Promise<CallStream> | undefined;
 
   /** `metadata` is sent with every call. */
-  constructor(connection: Connection, metadata = new Metadata()) {
+  constructor(connection: MonitoredHostConnection, metadata = new Metadata()) {
     this.address = connection.address;
     this.connection = connection;
     this.#metadata = metadata;
@@ -61,7 +67,7 @@ export class HostLink {
    * question: for example, `{ read }` is answered with `{ read }`. A `{ forward }` is answered with the field of the
    * call that it contains. Mutates `question`.
    */
-  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<AnswerSent> {
+  async ask(shardId: ShardId, question: StreamCallRequest, limit: CallLimit): Promise<OutgoingAnswer> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
@@ -73,7 +79,7 @@ export class HostLink {
     shardId: ShardId,
     question: StreamCallRequest,
     limit: CallLimit,
-    convert: (answer: AnswerSent) => T,
+    convert: (answer: OutgoingAnswer) => T,
   ): Promise<T> {
     // Check the id here, because the wire format would silently alter an invalid one, and the call would reach another
     // shard.
@@ -104,13 +110,14 @@ export class HostLink {
   }
 
   /**
-   * Sends a call to an object, in a batch with other calls if `isPackable` allows it. Throws DL_ERR_INVALID_ARGUMENT.
+   * Sends a call to an object, in a batch with other calls if `isPackableCall` allows it. Throws
+   * DL_ERR_INVALID_ARGUMENT.
    */
   askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
     const { shardId } = call;
     const stream = this.#stream;
     checkUint("shardId", shardId);
-    if (!isPackable(call))
+    if (!isPackableCall(call))
       settleWith(
         settler,
         this.askFor(shardId, { objectCall: objectCallToWire(call, limit) }, limit, objectReplyFromWire),
@@ -136,8 +143,13 @@ export class HostLink {
    * Sends a request that is too large for the call stream as a unary gRPC call. `leftMs` is the timeout that the host
    * gets, and `limitMs` is how long the attempt may make no progress.
    */
-  async #askUnary(question: StreamCallRequest, given: CallLimit, leftMs: number, limitMs: number): Promise<AnswerSent> {
-    const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + GRACE_MS) };
+  async #askUnary(
+    question: StreamCallRequest,
+    given: CallLimit,
+    leftMs: number,
+    limitMs: number,
+  ): Promise<OutgoingAnswer> {
+    const limit = { ...given, timeoutMs: Math.min(limitMs, leftMs + ANSWER_GRACE_MS) };
     innerRequestOf(question).timeoutMs = leftMs;
     const { propose, proposeBatch, read } = question;
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
@@ -202,10 +214,13 @@ export class HostLink {
       if (fate === "hold") parent?.onHeld();
       if (fate === "move" && isSent) parent?.onAbandoned();
       if (fate === "move" || fate === "fail") giveUp();
-      else timer = env.timers.after(Math.min(POLL_MS, endMs - nowMs), check);
+      else timer = env.timers.after(Math.min(OPEN_CALL_POLL_MS, endMs - nowMs), check);
     };
     // Only a caller that can use other hosts needs a check before the time limit, to leave this host if it is silent.
-    let timer = env.timers.after(this.connection.leavesSilent ? Math.min(limitMs, SILENCE_MS) : limitMs, check);
+    let timer = env.timers.after(
+      this.connection.leavesSilent ? Math.min(limitMs, HOST_SILENCE_TIMEOUT_MS) : limitMs,
+      check,
+    );
     return () => timer.cancel();
   }
 
@@ -323,7 +338,7 @@ export class HostLink {
 
   async #newStream(): Promise<CallStream> {
     const { connection } = this;
-    await connection.ready(CONNECT_MS);
+    await connection.ready(HOST_CONNECT_TIMEOUT_MS);
     try {
       const stream = await CallStream.open(connection, this.#metadata.clone());
       if (connection.isClosed) stream.close();
@@ -339,7 +354,7 @@ export class HostLink {
   }
 }
 
-function unchanged(answer: AnswerSent): AnswerSent {
+function unchanged(answer: OutgoingAnswer): OutgoingAnswer {
   return answer;
 }
 
@@ -372,12 +387,12 @@ export function createAttemptLimit(timeoutMs: number, options: AttemptOptions | 
 }
 
 /**
- * Returns the time limits of a call that the host ends after `timeoutMs`. The client waits `GRACE_MS` longer, so that
- * the host's error can arrive.
+ * Returns the time limits of a call that the host ends after `timeoutMs`. The client waits `ANSWER_GRACE_MS` longer, so
+ * that the host's error can arrive.
  */
 export function createCallLimit(timeoutMs: number, signal?: AbortSignal, parent?: RepeatableCall): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
-  const limitMs = timeoutMs + GRACE_MS;
+  const limitMs = timeoutMs + ANSWER_GRACE_MS;
   return signal === undefined
     ? { timeoutMs: limitMs, hostMs: timeoutMs, parent }
     : { timeoutMs: limitMs, hostMs: timeoutMs, parent, signal };

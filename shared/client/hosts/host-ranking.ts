@@ -9,7 +9,7 @@ import type { Random } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
-import { SILENCE_MS, UNREACHABLE_MS } from "./timing.js";
+import { HOST_SILENCE_TIMEOUT_MS, UNREACHABLE_RETRY_MAX_MS } from "./timing.js";
 
 /** Which replica a read tries first. The other replicas are tried if that replica does not answer. */
 export type ReadFrom = "leader" | "nearest" | "random";
@@ -85,7 +85,7 @@ export class HostRanking {
   }
 
   onUnreachable(address: string): void {
-    this.#avoidedUntilMs.set(address, this.#env.now() + UNREACHABLE_MS);
+    this.#avoidedUntilMs.set(address, this.#env.now() + UNREACHABLE_RETRY_MAX_MS);
   }
 
   #forgetTimeout(address: string, shardId: ShardId): void {
@@ -108,7 +108,7 @@ export class HostRanking {
     const dueMs = nowMs + REFRESH_MS * (0.75 + this.#env.random.next() / 2);
     const oldMs = known?.roundTripMs;
     this.#distances.set(address, { roundTripMs: oldMs, dueMs });
-    host.ping({ timeoutMs: SILENCE_MS }).then(
+    host.ping({ timeoutMs: HOST_SILENCE_TIMEOUT_MS }).then(
       (newMs) => {
         const roundTripMs = oldMs === undefined ? newMs : oldMs + NEWEST * (newMs - oldMs);
         this.#distances.set(address, { roundTripMs, dueMs });

@@ -12,7 +12,7 @@
 import type { TimerHandle } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { type HostLivenessState, NEVER } from "./fate.js";
-import { CONNECT_MS, HEALTHY_RESPONSE_MS, POLL_MS, SILENCE_MS } from "./timing.js";
+import { HEALTHY_RESPONSE_MS, HOST_CONNECT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS, OPEN_CALL_POLL_MS } from "./timing.js";
 
 const TICK_MS = 250;
 /** A host is pinged after this many ticks without a message. */
@@ -24,7 +24,7 @@ export interface LivenessListener {
   onSilent(): void;
 }
 
-/** The functions with which `Liveness` probes a host and reports its silence. None of them rejects. */
+/** The functions with which `HostLivenessMonitor` probes a host and reports its silence. None of them rejects. */
 interface Probes {
   /** Resolves to true if the host has answered. */
   readonly ping: () => Promise<boolean>;
@@ -36,7 +36,7 @@ interface Probes {
 }
 
 /** Detects that one host has stopped responding, by pinging it when it sends nothing while an answer is expected. */
-export class Liveness {
+export class HostLivenessMonitor {
   readonly #env: ClientEnv;
   readonly #ping: () => Promise<boolean>;
   readonly #hadTraffic: () => boolean;
@@ -76,7 +76,7 @@ export class Liveness {
    * expected from it, so a silent host that nobody needs costs nothing.
    */
   isSilent(): boolean {
-    if (this.#isSilent && this.#env.now() - this.#pingedMs >= POLL_MS) this.#startPing();
+    if (this.#isSilent && this.#env.now() - this.#pingedMs >= OPEN_CALL_POLL_MS) this.#startPing();
     return this.#isSilent;
   }
 
@@ -87,7 +87,7 @@ export class Liveness {
 
   /** True if data was transferred too recently for the host to count as silent. */
   get hasTraffic(): boolean {
-    return this.#tickedMs - this.#trafficMs <= SILENCE_MS;
+    return this.#tickedMs - this.#trafficMs <= HOST_SILENCE_TIMEOUT_MS;
   }
 
   /**
@@ -133,7 +133,7 @@ export class Liveness {
    * Pings the host. Resolves when the host has answered, has refused the connection or is silent. Resolves after
    * `timeoutMs` at the latest.
    */
-  check(timeoutMs = CONNECT_MS): Promise<void> {
+  check(timeoutMs = HOST_CONNECT_TIMEOUT_MS): Promise<void> {
     if (this.isSilent()) return Promise.resolve();
     return new Promise((resolve) => {
       const done = (): void => {
@@ -141,7 +141,7 @@ export class Liveness {
         this.#checks.delete(done);
         resolve();
       };
-      const timer = this.#env.timers.after(Math.min(timeoutMs, CONNECT_MS), done);
+      const timer = this.#env.timers.after(Math.min(timeoutMs, HOST_CONNECT_TIMEOUT_MS), done);
       this.#checks.add(done);
       this.#quietTicks = Math.max(this.#quietTicks, PING_TICKS);
       this.#startTicks();
@@ -180,7 +180,7 @@ export class Liveness {
     this.#quietTicks += 1;
     if (this.#quietTicks >= PING_TICKS) this.#startPing();
     if (this.#quietTicks === PING_TICKS + 1) this.#probe();
-    if (this.#quietTicks * TICK_MS < SILENCE_MS || this.#isSilent) return;
+    if (this.#quietTicks * TICK_MS < HOST_SILENCE_TIMEOUT_MS || this.#isSilent) return;
     this.#isSilent = true;
     for (const dependant of [...this.#dependants]) dependant.onSilent();
     this.#endChecks();

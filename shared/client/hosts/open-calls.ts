@@ -7,10 +7,10 @@ import { defined } from "../../assert.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { CallPacker, sharesHeader } from "../../objects/call-block.js";
+import { CallPacker, canShareCallBlock } from "../../objects/call-block.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
-import { type AnswerSent, type CallSent, callPayloadBytes, callWindowSlots } from "../../wire/index.js";
+import { callPayloadBytes, callWindowSlots, type OutgoingAnswer, type OutgoingCall } from "../../wire/index.js";
 import type { QueuedCall } from "./call-lane.js";
 import { type AttemptState, NEVER } from "./fate.js";
 import { BATCH_DELAY_MAX_MS } from "./gathering.js";
@@ -30,7 +30,7 @@ const BLOCK_SHARE = 0.02;
  * The request message of a call, without its id. The call stream shortens the request's timeout by the time that the
  * call has waited in the client.
  */
-export type StreamCallRequest = Omit<CallSent, "id">;
+export type StreamCallRequest = Omit<OutgoingCall, "id">;
 
 /** The timeouts and the abort signal of one call to one host. */
 export interface CallLimit {
@@ -245,18 +245,18 @@ function wireTimeoutOf(endMs: number, nowMs: number): number {
 
 /** How a `SingleCall` converts its answer, and how it is sent if it is too large for the call stream. */
 export interface SingleCallHandlers<T = unknown> {
-  readonly convert: (answer: AnswerSent) => T;
+  readonly convert: (answer: OutgoingAnswer) => T;
   /**
    * Set for a call that is too large for the stream. Such a call waits in the same queue as the others, and is then
    * sent by this function.
    */
-  readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<AnswerSent>) | undefined;
+  readonly sendSeparately?: ((timeoutMs: number, limitMs: number) => Promise<OutgoingAnswer>) | undefined;
 }
 
 /** A call that is sent as its own request, and not in a `CallBlock`. */
 export type SingleCall = OpenCall<StreamCallRequest, unknown>;
 /** An object call that is sent in a `CallBlock`, a batch of calls to the same shard. */
-export type PackedCall = OpenCall<ObjectCall, ObjectReply>;
+export type BatchedObjectCall = OpenCall<ObjectCall, ObjectReply>;
 
 export function createSingleCall(
   shardId: ShardId,
@@ -274,7 +274,7 @@ export function createSingleCall(
 }
 
 /** True if the call is sent in a `CallBlock`, a batch of object calls to one shard. */
-export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
+export function isBatchedObjectCall(call: SingleCall | BatchedObjectCall): call is BatchedObjectCall {
   return "key" in call.content;
 }
 
@@ -285,12 +285,12 @@ export function innerRequestOf(question: StreamCallRequest): { timeoutMs?: numbe
 }
 
 /** Returns the request message of a call that is sent individually, with its id and its remaining timeout. */
-export function singleToWire(call: SingleCall, id: number, nowMs: number): CallSent {
+export function singleCallToWire(call: SingleCall, id: number, nowMs: number): OutgoingCall {
   call.sentMs = nowMs;
   innerRequestOf(call.content).timeoutMs = call.leftMs(nowMs);
   // Mutate the request instead of copying it. In Node 20 each `{ ...question, id }` gets a hidden class of its own,
   // which slows down all code that reads these objects.
-  const sent: CallSent = call.content;
+  const sent: OutgoingCall = call.content;
   sent.id = id;
   return sent;
 }
@@ -302,7 +302,7 @@ export function singleToWire(call: SingleCall, id: number, nowMs: number): CallS
 export class CallBlock {
   readonly shardId: ShardId;
   /** The calls, indexed by their position in the block. An answered call is replaced by undefined. */
-  readonly calls: (PackedCall | undefined)[] = [];
+  readonly calls: (BatchedObjectCall | undefined)[] = [];
   /** When the block was sent. */
   sentMs = 0;
   #open = 0;
@@ -311,9 +311,9 @@ export class CallBlock {
   /** The latest of the calls' deadlines. */
   #latestMs = Number.NEGATIVE_INFINITY;
   /** Undefined once the block has been sent. */
-  #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;
+  #packing: { readonly first: BatchedObjectCall; readonly packer: CallPacker } | undefined;
 
-  constructor(first: PackedCall) {
+  constructor(first: BatchedObjectCall) {
     this.shardId = first.shardId;
     this.#packing = { first, packer: new CallPacker() };
     this.add(first);
@@ -328,14 +328,14 @@ export class CallBlock {
    * deadline is too far from the others, or the call differs in a field that the block sends once for all calls, such
    * as the caller.
    */
-  add(call: PackedCall): boolean {
+  add(call: BatchedObjectCall): boolean {
     if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;
     const { first, packer } = this.#packing;
     const { hostEndMs } = call;
     const earliestMs = Math.min(this.#earliestMs, hostEndMs);
     const latestMs = Math.max(this.#latestMs, hostEndMs);
     const toleranceMs = Math.max(BATCH_DELAY_MAX_MS, BLOCK_SHARE * (earliestMs - call.startedMs));
-    if (latestMs - earliestMs > toleranceMs || !sharesHeader(call.content, first.content)) return false;
+    if (latestMs - earliestMs > toleranceMs || !canShareCallBlock(call.content, first.content)) return false;
     this.#earliestMs = earliestMs;
     this.#latestMs = latestMs;
     packer.add(call.content);
@@ -345,7 +345,7 @@ export class CallBlock {
   }
 
   /** Encodes the block for sending. No more calls can be added afterwards. */
-  toWire(id: number, nowMs: number): CallSent {
+  toWire(id: number, nowMs: number): OutgoingCall {
     const { first, packer } = defined(this.#packing, "a block is sent once");
     this.#packing = undefined;
     this.sentMs = nowMs;
@@ -366,7 +366,7 @@ export class CallBlock {
   /**
    * Removes and returns the call that the host has answered. Undefined if there is no unanswered call at this position.
    */
-  take(position: number): PackedCall | undefined {
+  take(position: number): BatchedObjectCall | undefined {
     const call = this.calls[position];
     if (call === undefined) return undefined;
     this.calls[position] = undefined;
@@ -400,7 +400,7 @@ export function createObjectReply(
 }
 
 /** Decodes the reply to an object call that was answered individually, and not in a block. */
-export function objectReplyFromWire({ objectCall: reply }: AnswerSent): ObjectReply {
+export function objectReplyFromWire({ objectCall: reply }: OutgoingAnswer): ObjectReply {
   return createObjectReply(
     copyToNewBuffer(reply?.value),
     reply?.refusal ?? "",

@@ -3,13 +3,13 @@ import { backoffMs } from "../../backoff.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** How often open calls are checked. This is the resolution of every timeout. */
-export const POLL_MS = 50;
+export const OPEN_CALL_POLL_MS = 50;
 /**
  * A short allowance for an answer to arrive. The client waits this much longer than the host, so that the host's more
  * specific error arrives first. A call with less than this time left is not worth sending. If such a call times out,
  * that says nothing about the health of a host.
  */
-export const GRACE_MS = 250;
+export const ANSWER_GRACE_MS = 250;
 /** A healthy process responds within this time, even when it is busy. */
 export const HEALTHY_RESPONSE_MS = 1_000;
 /**
@@ -17,14 +17,14 @@ export const HEALTHY_RESPONSE_MS = 1_000;
  * proposal in a session, this is also how long one attempt may make no progress. If there are other hosts, this
  * duration also limits the first attempt to open a watch.
  */
-export const SILENCE_MS = 2_000;
+export const HOST_SILENCE_TIMEOUT_MS = 2_000;
 /**
  * The timeout for connecting and for a ping. It is needed because a machine that is down does not refuse connections:
  * it does not respond at all.
  */
-export const CONNECT_MS = 3_000;
+export const HOST_CONNECT_TIMEOUT_MS = 3_000;
 /** The longest time before a host that was unreachable is tried again. */
-export const UNREACHABLE_MS = 5_000;
+export const UNREACHABLE_RETRY_MAX_MS = 5_000;
 
 const RETRY_MS = 20;
 const RETRY_MAX_MS = 500;

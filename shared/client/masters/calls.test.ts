@@ -6,8 +6,8 @@ import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { Access } from "../../access/index.js";
 import { OpError } from "../../errors.js";
-import { type Handlers, MASTER_SERVICE, serve } from "../../wire/index.js";
-import { MasterCalls } from "./index.js";
+import { createGrpcHandlers, type GrpcHandlers, MASTER_SERVICE } from "../../wire/index.js";
+import { MasterCallSender } from "./index.js";
 
 const { status } = MASTER_SERVICE;
 const SERVICE = { status };
@@ -15,10 +15,10 @@ const SERVICE = { status };
 /** A master that gives the same answer to every call. */
 async function master(t: TestContext, answer: () => never | object): Promise<string> {
   const server = new Server();
-  const handlers: Handlers<typeof SERVICE> = { status: async () => answer() };
+  const handlers: GrpcHandlers<typeof SERVICE> = { status: async () => answer() };
   server.addService(
     SERVICE,
-    serve(SERVICE, handlers, () => {}),
+    createGrpcHandlers(SERVICE, handlers, () => {}),
   );
   const port = await new Promise<number>((resolve, reject) => {
     server.bindAsync("127.0.0.1:0", ServerCredentials.createInsecure(), (error, bound) => {
@@ -38,7 +38,7 @@ test("a master that refuses the caller is skipped; if no other replies, its refu
   const strict = await master(t, denies);
   const good = await master(t, () => ({ deploymentId: 7 }));
   const ask = async (...addresses: string[]): Promise<unknown> => {
-    const calls = new MasterCalls(addresses, new Access({}));
+    const calls = new MasterCallSender(addresses, new Access({}));
     t.after(() => calls.close());
     return await calls.call(status, {}, { timeoutMs: 5000 });
   };
@@ -57,7 +57,7 @@ test("a master that accepts connections and does not reply is skipped, even if i
   const bound = silent.address();
   assert.ok(bound !== null && typeof bound === "object");
   const good = await master(t, () => ({ deploymentId: 7 }));
-  const calls = new MasterCalls([`127.0.0.1:${bound.port}`, good], new Access({}));
+  const calls = new MasterCallSender([`127.0.0.1:${bound.port}`, good], new Access({}));
   t.after(() => calls.close());
   assert.equal((await calls.call(status, {}, { timeoutMs: HANG_MS })).deploymentId, 7);
   assert.equal(sockets.size > 0, true);

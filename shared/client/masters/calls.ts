@@ -9,7 +9,7 @@ import type { Client } from "@grpc/grpc-js";
 import { type Access, GrpcClient } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
-import { callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
+import { callStream, callUnary, connectOrGetError, type Method } from "../../wire/index.js";
 
 const PAUSE_MS = 200;
 /** The time limit for connecting to a master. The last master in the list gets `LAST_CONNECT_MS` instead. */
@@ -23,7 +23,7 @@ export interface MasterCallOptions {
 }
 
 /** Sends gRPC calls to the masters, and tries one master after the other until one answers. */
-export class MasterCalls {
+export class MasterCallSender {
   readonly addresses: readonly string[];
   readonly #clients: readonly { readonly address: string; readonly client: Client }[];
   #isClosed = false;
@@ -76,7 +76,7 @@ export class MasterCalls {
       for (const [i, { address, client }] of this.#clients.entries()) {
         try {
           const leftMs = Math.max(1, endMs - performance.now());
-          const problem = await connectionProblem(
+          const problem = await connectOrGetError(
             client,
             Math.min(leftMs, i === this.#clients.length - 1 ? LAST_CONNECT_MS : CONNECT_MS),
           );

@@ -5,8 +5,8 @@
 import { Access, type ClientAccess } from "../../access/index.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
-import { isApiAddress, splitList } from "../../input/host-port.js";
+import { invalidArgument } from "../../input/arguments.js";
+import { isApiAddress, splitCommaList } from "../../input/host-port.js";
 import { pick } from "../../pick.js";
 import { pluralize } from "../../text/count.js";
 import type { ShardId } from "../../types/ids.js";
@@ -16,12 +16,12 @@ import {
   type ChangedShard,
   changeShards,
   eventFromWire,
-  hostIdsOf,
   keyspaceFromWire,
+  lookUpHostIds,
   type ManagedHost,
   type ManagedKeyspace,
   type ManagedShard,
-  MasterCalls,
+  MasterCallSender,
   type MasterEvent,
   type MasterOperation,
   type MastersCaller,
@@ -36,17 +36,17 @@ import {
   auditAndDryRunFields,
   auditRequestFields,
   ignoreMastersUnavailable,
+  MASTER_POLL_MS,
   MasterLink,
-  POLL_MS,
   pollCallOptions,
   resolveShardRef,
   resolveShardRefs,
 } from "./master-link.js";
 import {
   checkChangeOptions,
-  checkCount,
+  checkOptionalCount,
   checkQueryOptions,
-  checkSelection,
+  checkShardSelection,
   MASTER_OPTION_NAMES,
 } from "./master-options.js";
 import type {
@@ -120,12 +120,12 @@ export class MasterClient {
     access: ClientAccess | Access = {},
     options?: { readonly timeoutMs?: number },
   ) {
-    const list = typeof addresses === "string" ? splitList(addresses) : addresses;
+    const list = typeof addresses === "string" ? splitCommaList(addresses) : addresses;
     const wrong = list.length === 0 ? "" : list.find((address) => !isApiAddress(address));
     if (wrong !== undefined) {
       throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
     }
-    this.#link = new MasterLink(new MasterCalls(list, Access.of(access)), options);
+    this.#link = new MasterLink(new MasterCallSender(list, Access.of(access)), options);
     this.detailed = new DetailedMasterCalls(this.#link);
     this.backups = new BackupCalls(this.#link);
   }
@@ -177,7 +177,7 @@ export class MasterClient {
     options?: OrderOptions & { readonly name?: string },
   ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.adoptShard);
-    checkCount("shardId", shardId, 0);
+    checkOptionalCount("shardId", shardId, 0);
     const request = { shardId, name: options?.name ?? "", ...auditAndDryRunFields(options) };
     return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
@@ -245,7 +245,7 @@ export class MasterClient {
         }
         known = current;
       }
-      await sleep(POLL_MS, signal);
+      await sleep(MASTER_POLL_MS, signal);
     }
   }
 
@@ -280,9 +280,9 @@ export class MasterClient {
    * change for any shard, no shard is changed. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
-    checkSelection(this.#link.check, selection);
+    checkShardSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined)
-      throw invalid("revision belongs to a single shard: leave it out, or use changeShard");
+      throw invalidArgument("revision belongs to a single shard: leave it out, or use changeShard");
     const changed = await changeShards(
       this.#link.change(options, MASTER_OPTION_NAMES.changeShard),
       selection,
@@ -310,7 +310,7 @@ export class MasterClient {
 
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
-    if (!(options.forMs > 0)) throw invalid(`forMs is ${options.forMs}, expected a number above 0`);
+    if (!(options.forMs > 0)) throw invalidArgument(`forMs is ${options.forMs}, expected a number above 0`);
     return await this.#hold(this.#link.change(options, MASTER_OPTION_NAMES.holdShard), shard, {
       durationMs: options.forMs,
       ...auditRequestFields(options),
@@ -374,10 +374,10 @@ export class MasterClient {
       "recover all that have lost their quorum",
     );
     const shards = ids.map((shardId, i) => ({ shardId, replicaId: options.shards?.[i]?.survivor ?? 0 }));
-    for (const { replicaId } of shards) checkCount("survivor", replicaId, 0);
+    for (const { replicaId } of shards) checkOptionalCount("survivor", replicaId, 0);
     const reply = await ask(MASTER_SERVICE.recoverShards, {
       shards,
-      giveUp: options.giveUp?.length ? await hostIdsOf(ask, options.giveUp) : [],
+      giveUp: options.giveUp?.length ? await lookUpHostIds(ask, options.giveUp) : [],
       planHash: options.planHash ?? "",
       ...auditAndDryRunFields(options),
     });
@@ -426,7 +426,7 @@ export class MasterClient {
 
   /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND if the keyspace does not exist. */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
-    if (name === "") throw invalid("the name of the keyspace is empty");
+    if (name === "") throw invalidArgument("the name of the keyspace is empty");
     const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
     return keyspaceFromWire(keyspaces[0] ?? {});
   }
@@ -459,7 +459,7 @@ export class MasterClient {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.changeKeyspace);
     const { name: _ofShard, ...change }: ChangeShardOptions = options;
     const { shards, allowPause } = options;
-    if (shards !== "auto") checkCount("shards", shards, 1);
+    if (shards !== "auto") checkOptionalCount("shards", shards, 1);
     const members = changeOf(change);
     const fields = shards === undefined || shards === null ? members.fields : [...members.fields, "shards"];
     const growth = { shards: shards === "auto" ? 0 : (shards ?? 0), allowPause: allowPause === true };
@@ -513,7 +513,7 @@ export class MasterClient {
 
   /** Resolves host ids, id prefixes, names and Raft addresses to ids. Rejects with DL_ERR_HOST_NOT_FOUND. */
   async hostIds(hosts: readonly string[], options?: ClientCallOptions): Promise<readonly string[]> {
-    return await hostIdsOf(this.#link.ask(options), hosts);
+    return await lookUpHostIds(this.#link.ask(options), hosts);
   }
 
   /**
@@ -569,7 +569,7 @@ export class MasterClient {
   async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.acknowledge);
     const request = {
-      hostIds: await hostIdsOf(ask, hosts),
+      hostIds: await lookUpHostIds(ask, hosts),
       undo: options?.undo === true,
       ...auditRequestFields(options),
     };
@@ -679,7 +679,7 @@ export class MasterClient {
     options?: AuditOptions & { readonly holdMs?: number },
   ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.cancel);
-    checkCount("operationId", operationId, 0);
+    checkOptionalCount("operationId", operationId, 0);
     const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditRequestFields(options) };
     return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
   }
@@ -718,7 +718,7 @@ export class MasterClient {
       options,
       change.durationMs === undefined ? MASTER_OPTION_NAMES.hosts : MASTER_OPTION_NAMES.maintenance,
     );
-    const hostIds = await hostIdsOf(ask, hosts);
+    const hostIds = await lookUpHostIds(ask, hosts);
     const request = { hostIds, ...change, force: options?.force === true, ...auditAndDryRunFields(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }

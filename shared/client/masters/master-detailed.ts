@@ -3,7 +3,7 @@
  * and returns only a part of the result.
  */
 
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { pick } from "../../pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { appNameForStorage } from "../../types/storage.js";
@@ -11,8 +11,8 @@ import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import {
   hostFromWire,
-  hostIdsOf,
   keyspaceFromWire,
+  lookUpHostIds,
   type ManagedHost,
   type ManagedKeyspace,
   type ManagedShard,
@@ -26,7 +26,7 @@ import {
   resolveShardRef,
   resolveShardRefs,
 } from "./master-link.js";
-import { checkCount, MASTER_OPTION_NAMES } from "./master-options.js";
+import { checkOptionalCount, MASTER_OPTION_NAMES } from "./master-options.js";
 import type {
   BackupStatus,
   CertificateEnd,
@@ -99,7 +99,7 @@ export class DetailedMasterCalls {
     options?: ClientCallOptions & { readonly unhealthy?: boolean; readonly host?: string },
   ): Promise<Readonly<{ shards: readonly ManagedShard[]; revision: number }>> {
     const ask = this.#link.ask(options, MASTER_OPTION_NAMES.shards);
-    const [hostId = ""] = options?.host === undefined ? [] : await hostIdsOf(ask, [options.host]);
+    const [hostId = ""] = options?.host === undefined ? [] : await lookUpHostIds(ask, [options.host]);
     const shards: ManagedShard[] = [];
     for (let afterShardId = 0; ; ) {
       const request = { unhealthyOnly: options?.unhealthy === true, hostId, afterShardId };
@@ -120,7 +120,7 @@ export class DetailedMasterCalls {
   ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
     const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1)
-      throw invalid(`count is ${count}, expected an integer of at least 1`);
+      throw invalidArgument(`count is ${count}, expected an integer of at least 1`);
     const ask = this.#link.change(options, { ...MASTER_OPTION_NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
@@ -140,7 +140,7 @@ export class DetailedMasterCalls {
     options: MoveReplicaOptions,
   ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
     const ask = this.#link.change(options, MASTER_OPTION_NAMES.moveReplica);
-    const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
+    const [fromHostId = "", toHostId = ""] = await lookUpHostIds(ask, [options.from, options.to]);
     const shardId = await resolveShardRef(ask, shard);
     const request = { shardId, fromHostId, toHostId, force: options.force === true, ...auditAndDryRunFields(options) };
     return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
@@ -154,7 +154,7 @@ export class DetailedMasterCalls {
   ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
     this.#link.change(options, { ...MASTER_OPTION_NAMES.admin, ...MASTER_OPTION_NAMES.wait });
     const ask = this.#link.ask(pollCallOptions(options));
-    const [hostId = ""] = await hostIdsOf(ask, [host]);
+    const [hostId = ""] = await lookUpHostIds(ask, [host]);
     const shardId = await resolveShardRef(ask, shard);
     const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, {
       shardId,
@@ -199,7 +199,7 @@ export class DetailedMasterCalls {
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
     const ask = this.#link.change(options, { ...MASTER_OPTION_NAMES.createKeyspace, dryRun: true });
     const { shards = 0, existingShards = [] } = options;
-    if (shards !== "auto") checkCount("shards", options.shards, 1);
+    if (shards !== "auto") checkOptionalCount("shards", options.shards, 1);
     const app = appNameForStorage(options.app, options.storage);
     const shardIds = await Promise.all(existingShards.map((shard) => resolveShardRef(ask, shard)));
     const members = membersToWire(options);

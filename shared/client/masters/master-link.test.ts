@@ -1,12 +1,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { MasterCalls } from "./index.js";
+import type { MasterCallSender } from "./index.js";
 import { MasterLink } from "./master-link.js";
 
 test("progress restarts the default timeout of a wait, but not a timeout that the caller has set", async (t) => {
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
-  const link = new MasterLink({} as MasterCalls, undefined);
+  const link = new MasterLink({} as MasterCallSender, undefined);
   const wait = (steps: number[], options?: { timeoutMs: number }) =>
     link.until(options, async () => {
       nowMs += 61_000;

@@ -1,26 +1,26 @@
 /** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
-import { OptionCheck } from "../../access/option-check.js";
+import { IgnoredOptionWarner } from "../../access/option-check.js";
 import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { callerName, type MasterCalls, type MastersCaller, shardIdOf } from "./index.js";
+import { localUserAtHostname, lookUpShardId, type MasterCallSender, type MastersCaller } from "./index.js";
 import { checkChangeOptions, checkQueryOptions, MASTER_OPTION_NAMES } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 const DEFAULT_WAIT_MS = 60_000;
 /** Interval between two polls of the masters. */
-export const POLL_MS = 500;
+export const MASTER_POLL_MS = 500;
 
 /** What all calls of a MasterClient share: the connections, the check of options, the default timeout, and polling. */
 export class MasterLink {
-  readonly calls: MasterCalls;
-  readonly check = new OptionCheck("MasterClient");
+  readonly calls: MasterCallSender;
+  readonly check = new IgnoredOptionWarner("MasterClient");
   readonly timeoutMs: number;
 
-  constructor(calls: MasterCalls, options: { readonly timeoutMs?: number } | undefined) {
+  constructor(calls: MasterCallSender, options: { readonly timeoutMs?: number } | undefined) {
     this.check.names(options, { timeoutMs: true });
     this.calls = calls;
     this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
@@ -66,8 +66,8 @@ export class MasterLink {
         progress = found.progress ?? 0;
       }
       if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
-      if (performance.now() + POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);
-      await sleep(POLL_MS, signal);
+      if (performance.now() + MASTER_POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);
+      await sleep(MASTER_POLL_MS, signal);
     }
   }
 }
@@ -93,9 +93,9 @@ export async function ignoreMastersUnavailable<T>(poll: () => Promise<T>): Promi
 
 /** Returns the id of a shard that is given by id or by name. Only a string is looked up on the masters. */
 export async function resolveShardRef(ask: MastersCaller, shard: ShardRef): Promise<ShardId> {
-  if (typeof shard === "string") return await shardIdOf(ask, shard);
+  if (typeof shard === "string") return await lookUpShardId(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
-  throw invalid(`shard is ${shard}, expected an id or a name`);
+  throw invalidArgument(`shard is ${shard}, expected an id or a name`);
 }
 
 /**
@@ -107,13 +107,14 @@ export async function resolveShardRefs(
   shards: readonly ShardRef[] | undefined,
   all: string,
 ): Promise<ShardId[]> {
-  if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
+  if (shards?.length === 0)
+    throw invalidArgument(`shards is empty: name at least one shard, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => resolveShardRef(ask, shard)));
 }
 
 /** Returns the fields of a request that record the reason and the author of a change in the masters' history. */
 export function auditRequestFields(options: AuditOptions | undefined) {
-  return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
+  return { reason: options?.reason ?? "", by: options?.by ?? localUserAtHostname() };
 }
 
 /** Returns the request fields `reason` and `by`, which go into the masters' history, and `dryRun`. */

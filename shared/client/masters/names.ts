@@ -6,7 +6,7 @@
 
 import { hostname, userInfo } from "node:os";
 import { OpError } from "../../errors.js";
-import { invalid, mismatch } from "../../input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../input/arguments.js";
 import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 
 const HOST_PREFIX_MIN = 4;
@@ -18,12 +18,13 @@ export type MastersCaller = <Sent, Got>(
 ) => Promise<Got>;
 
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
-export async function shardIdOf(ask: MastersCaller, word: string): Promise<number> {
+export async function lookUpShardId(ask: MastersCaller, word: string): Promise<number> {
   const name = word.trim();
-  if (name === "") throw invalid(mismatch("shard", word, "an id or a name; drumline shard list shows both"));
+  if (name === "")
+    throw invalidArgument(describeMismatch("shard", word, "an id or a name; drumline shard list shows both"));
   if (/^\d+$/.test(name)) {
     if (Number.isSafeInteger(Number(name))) return Number(name);
-    throw invalid(mismatch("shard", name, "an id"));
+    throw invalidArgument(describeMismatch("shard", name, "an id"));
   }
   const [found] = (await ask(MASTER_SERVICE.listShards, { name })).shards;
   if (typeof found?.shardId === "number") return found.shardId;
@@ -35,11 +36,12 @@ export async function shardIdOf(ask: MastersCaller, word: string): Promise<numbe
  * of its id. The forms in which tables print hosts, `3@1b9d6bcd` and `1b9d6bcd…`, are also accepted. Throws
  * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
  */
-export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): Promise<string[]> {
+export async function lookUpHostIds(ask: MastersCaller, words: readonly string[]): Promise<string[]> {
   const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
   return words.map((given) => {
     const word = given.trim().replace(/^\d+@(?=[0-9a-fA-F])|^[{("'<]|[…,;})"'>]+$/g, "");
-    if (word === "") throw invalid(mismatch("host", given, "an id, the beginning of one, a name, or a Raft address"));
+    if (word === "")
+      throw invalidArgument(describeMismatch("host", given, "an id, the beginning of one, a name, or a Raft address"));
     const id = word.toLowerCase();
     const isCalled = (h: (typeof hosts)[number]): boolean => h.raftAddress === word || h.labels?.["name"] === word;
     const exact = hosts.filter((h) => h.hostId === id || (isCalled(h) && h.state !== "removed"));
@@ -51,7 +53,7 @@ export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): P
     }
     const all = [first, ...others].map((h) => `${h.hostId} (${h.raftAddress}, ${h.state})`).join(" and ");
     const what = `host is ${JSON.stringify(word)}, which matches ${all}: use a longer prefix of its id`;
-    throw invalid(what);
+    throw invalidArgument(what);
   });
 }
 
@@ -59,7 +61,7 @@ export async function hostIdsOf(ask: MastersCaller, words: readonly string[]): P
  * Returns the name that the masters' history records as the author of a change, such as "ann@ops1". The masters do not
  * verify this name.
  */
-export function callerName(): string {
+export function localUserAtHostname(): string {
   return `${userName()}@${hostname()}`;
 }
 

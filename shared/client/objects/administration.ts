@@ -1,12 +1,12 @@
 /** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
-import { OptionCheck } from "../../access/option-check.js";
-import { invalid } from "../../input/arguments.js";
+import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { invalidArgument } from "../../input/arguments.js";
 import type { ChangeBatch, ChangesOptions, ObjectChange } from "../../objects/changes.js";
-import { checkKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
+import { checkObjectKey, type ObjectDefinition, type ObjectWatch } from "../../objects/define.js";
 import { toAbortableWatch } from "../../objects/handle.js";
 import {
   type AmendedCounts,
-  createOperationCaller,
+  createShardOperationCaller,
   type FailureReport,
   type ObjectInspection,
   type ObjectRecord,
@@ -16,14 +16,19 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import {
+  ChangeFeedReader,
   checkChangesOptions,
-  explainOldHost,
-  Feed,
   type FeedKeyspaceAccess,
   type FeedOptions,
   type RecordBatch,
+  toChangeLogVersionError,
 } from "./feed.js";
-import { type FixedIdSender, type KeyspaceShardLookup, withRetryAfterSplit, writePage } from "./import-route.js";
+import {
+  type FixedCallIdSender,
+  type KeyspaceShardLookup,
+  withRetryAfterSplit,
+  writeImportPage,
+} from "./import-route.js";
 import { type ClientConnections, findFailures, inspectObject } from "./inspect.js";
 import { askEachShard, readShardPages } from "./successors.js";
 import {
@@ -47,7 +52,7 @@ export interface AdministrationParts extends KeyspaceShardLookup {
    * Creates a call id, with which the shard deduplicates retries, and passes `use` a function that sends admin
    * operations under that id.
    */
-  withId<T>(shardId: ShardId, use: (send: FixedIdSender) => Promise<T>): Promise<T>;
+  withId<T>(shardId: ShardId, use: (send: FixedCallIdSender) => Promise<T>): Promise<T>;
   /** Sends an admin operation. If the host is too old to know the operation, no other replica is asked. */
   call(call: ObjectCall): Promise<ObjectAnswer>;
 }
@@ -58,8 +63,8 @@ export interface AdministrationParts extends KeyspaceShardLookup {
  */
 export class Administration {
   readonly #parts: AdministrationParts;
-  readonly #check = new OptionCheck("ObjectClient");
-  readonly #operate: CallShardOperation = createOperationCaller((call) => {
+  readonly #check = new IgnoredOptionWarner("ObjectClient");
+  readonly #operate: CallShardOperation = createShardOperationCaller((call) => {
     const { shards, timeoutMs } = this.#parts.links();
     return shards.callObject(call, { timeoutMs });
   });
@@ -71,7 +76,7 @@ export class Administration {
 
   /** Resolves to the stored data of one object, and its pending tasks. */
   async inspect(type: string, key: string): Promise<ObjectInspection> {
-    checkKey(key);
+    checkObjectKey(key);
     return await inspectObject(this.#operate, await this.#parts.shardOf(key), { type, key });
   }
 
@@ -79,7 +84,7 @@ export class Administration {
   async errors(selection: TaskSelection = {}): Promise<FailureReport> {
     this.#check.names(selection, { type: true, key: true, name: true });
     const { type, key, name } = selection;
-    if (key !== undefined) checkKey(key);
+    if (key !== undefined) checkObjectKey(key);
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
     const links = { ...this.#parts.links(), successors: this.#parts.successors };
     return await findFailures(links, this.#operate, shardIds, { type, key, name });
@@ -110,7 +115,7 @@ export class Administration {
     // Each page of records is sent with a call id, so that a retry cannot overwrite what a command has written since
     // the first attempt.
     const write: ImportTarget["write"] = (shardId, records, mode) =>
-      parts.withId(shardId, (send) => writePage(parts, send, shardId, { records, replace, mode }));
+      parts.withId(shardId, (send) => writeImportPage(parts, send, shardId, { records, replace, mode }));
     return importRecords(
       objects,
       {
@@ -121,7 +126,7 @@ export class Administration {
         operate: withRetryAfterSplit(parts, this.#operate),
         operateOnce: withRetryAfterSplit(
           parts,
-          createOperationCaller((call) => parts.call(call)),
+          createShardOperationCaller((call) => parts.call(call)),
         ),
       },
       options ?? {},
@@ -143,7 +148,7 @@ export class Administration {
   }
 
   async *#feed(options: FeedOptions, asRecords: boolean, left?: AbortSignal): AsyncGenerator<RecordBatch> {
-    yield* new Feed(await this.#parts.feed(), options, asRecords).batches(left);
+    yield* new ChangeFeedReader(await this.#parts.feed(), options, asRecords).batches(left);
   }
 
   /** @internal */
@@ -152,7 +157,7 @@ export class Administration {
     try {
       return Math.min(...(await askEachShard(this.#parts.successors, await this.#parts.shardIds(), set)));
     } catch (error) {
-      throw explainOldHost(error);
+      throw toChangeLogVersionError(error);
     }
   }
 
@@ -168,7 +173,7 @@ export class Administration {
   ): Promise<number> {
     const { givenUp, ...others } = options ?? {};
     if (givenUp === true) {
-      if (others.waiting === true) throw invalid("drop takes either waiting or givenUp");
+      if (others.waiting === true) throw invalidArgument("drop takes either waiting or givenUp");
       return (await this.#amend(selection, "dropGivenUp", others)).tasks;
     }
     return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
@@ -181,7 +186,7 @@ export class Administration {
   ): Promise<AmendedCounts> {
     const key = "key" in target ? target.key : undefined;
     if ((key === undefined) !== ("all" in target && target.all === true)) {
-      throw invalid("remove needs either a key, or all: true");
+      throw invalidArgument("remove needs either a key, or all: true");
     }
     return await this.#amend({ type: target.type, key }, "remove", options);
   }
@@ -205,7 +210,7 @@ export class Administration {
     const { dryRun = false, waiting: _, ...otherOptions } = options;
     // Reject unknown fields. If a misspelled filter were ignored, the request would discard more than was meant.
     const [field] = Object.keys({ ...otherFields, ...otherOptions });
-    if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
+    if (field !== undefined) throw invalidArgument(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
     const amend = async (shardId: ShardId, from: TaskRepairRequest["from"]) => {

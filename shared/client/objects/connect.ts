@@ -4,15 +4,15 @@
  */
 
 import { Access, type ClientAccess, clientEnvOf, type OwnHost } from "../../access/index.js";
-import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
-import { slotOf } from "../../codec/slots.js";
+import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
+import { hashKeyToSlot } from "../../codec/slots.js";
 import { createPlainEnv, sleep } from "../../env/plain-env.js";
 import { copyError, isOpError, OpError } from "../../errors.js";
-import { isApiAddress, splitList } from "../../input/host-port.js";
+import { isApiAddress, splitCommaList } from "../../input/host-port.js";
 import type { OptionNames } from "../../input/option-names.js";
-import { CallWarnings, checkKeysOptions, type OnWarning } from "../../objects/call-warnings.js";
+import { CallWarnings, type OnWarning, warnOfUnknownKeysOptions } from "../../objects/call-warnings.js";
 import {
-  checkKey,
+  checkObjectKey,
   isObjectDefinition,
   type ObjectDefinition,
   type ObjectHandle,
@@ -20,14 +20,18 @@ import {
 } from "../../objects/define.js";
 import { type FindOptions, findAcrossShards, type Hit, type IndexName } from "../../objects/find.js";
 import { type CollectionName, type FollowedRow, followCollection, parseFollowOptions } from "../../objects/follow.js";
-import { type HandleTransport, handleOf } from "../../objects/handle.js";
+import { createObjectHandle, type HandleTransport } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
-import { type CallShardOperation, createOperationCaller, type ObjectShardStatus } from "../../objects/operations.js";
+import {
+  type CallShardOperation,
+  createShardOperationCaller,
+  type ObjectShardStatus,
+} from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { type Attachment, attach, type WebServer } from "../../web/gateway/attach.js";
+import { type Attachment, attachGateway, type WebServer } from "../../web/gateway/attach.js";
 import type { AttachOptions } from "../../web/gateway/options.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { ShardClient } from "../shards/shard-client.js";
@@ -35,7 +39,7 @@ import { ShardRegistry } from "../shards/shard-registry.js";
 import { SlotMap } from "../shards/slot-map.js";
 import { Administration } from "./administration.js";
 import { CallIdAllocator } from "./call-ids.js";
-import { createFollowTransport, createShardFinders, withPagePrefetch } from "./data-calls.js";
+import { createFindPageReaders, createFollowTransport, withPagePrefetch } from "./data-calls.js";
 import { existsAsCaller, existsByListing, readExistsCallerOption } from "./exists.js";
 import { createIndexRetrySchedule } from "./find-wait.js";
 import { deriveIdempotentClientIds } from "./idempotency-key.js";
@@ -47,7 +51,7 @@ import {
   type HandleOptions,
   readCallerOption,
 } from "./object-options.js";
-import { PageWindow } from "./page-window.js";
+import { InFlightPageWindow } from "./page-window.js";
 import { createBrowserUserRoute, createServerCallerRoute, Route } from "./route.js";
 import { askEachShard, readShardPagesWithPrefetch, type SplitSuccessorFinder } from "./successors.js";
 
@@ -75,17 +79,17 @@ export async function connect(
   ownHost?: OwnHost,
 ): Promise<FeedClient> {
   const { tls, token } = options;
-  new OptionCheck("connect").names(options, CONNECT_OPTIONS);
-  const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
+  new IgnoredOptionWarner("connect").names(options, CONNECT_OPTIONS);
+  const addresses = typeof hosts === "string" ? splitCommaList(hosts) : hosts;
   const wrong = addresses.find((address) => !isApiAddress(address));
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  return await connectWith(new Access({ tls, token }, ownHost), addresses, options);
+  return await connectWithAccess(new Access({ tls, token }, ownHost), addresses, options);
 }
 
 /** Like `connect`, for addresses and options that are already validated. */
-export async function connectWith(
+export async function connectWithAccess(
   access: Access,
   addresses: readonly string[],
   { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls }: ConnectOptions,
@@ -116,7 +120,7 @@ function nameOf(type: string | ObjectDefinition): string {
  */
 async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
   try {
-    return await createOperationCaller((call) => shards.callObject(call, limit))(shardId, "caller", []);
+    return await createShardOperationCaller((call) => shards.callObject(call, limit))(shardId, "caller", []);
   } catch (error) {
     if (!isOpError(error)) throw error;
     // The command itself was not sent.
@@ -139,7 +143,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     call: this.#call.bind(this),
     watch: this.#watch.bind(this),
   };
-  readonly #check = new OptionCheck("ObjectClient");
+  readonly #check = new IgnoredOptionWarner("ObjectClient");
   readonly #warnings = new CallWarnings();
   /**
    * Holds the caller name by which the hosts know this client. A client without TLS has no name, so the field is `{
@@ -212,12 +216,12 @@ export class KeyspaceClient extends Administration implements FeedClient {
     if (typeof options !== "object" || options === null) {
       if (options !== undefined)
         this.#check.ignores("the third argument of object, which is not an object with options");
-      return handleOf(nameOf(type), key, this.#transport);
+      return createObjectHandle(nameOf(type), key, this.#transport);
     }
     const checked = checkHandleOptions(options);
     const { signal, timeoutMs, caller } = checked;
     const route = caller === undefined ? this.#route : createServerCallerRoute(caller, this.#shards, this.#timeoutMs);
-    return handleOf(nameOf(type), key, {
+    return createObjectHandle(nameOf(type), key, {
       keyspace: this.#keyspace,
       call: (message) => this.#callWith(route, message, checked),
       watch: (of, query, left) =>
@@ -230,7 +234,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     key: string,
     options?: ClientCallOptions & { readonly caller?: string | undefined },
   ): Promise<boolean> {
-    checkKey(key);
+    checkObjectKey(key);
     const caller = readExistsCallerOption(options, this.#check);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     if (caller !== undefined) {
@@ -251,7 +255,8 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
-    if (options !== undefined) checkKeysOptions(options, Object.keys(CALL_OPTIONS), this.#warnings.at(this.keys));
+    if (options !== undefined)
+      warnOfUnknownKeysOptions(options, Object.keys(CALL_OPTION_NAMES), this.#warnings.at(this.keys));
     return this.#keys(definition, options);
   }
 
@@ -275,7 +280,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     const shardIds = await this.#slots.shards(AbortSignal.timeout(timeoutMs));
-    const window = new PageWindow();
+    const window = new InFlightPageWindow();
     const read = async (shardId: ShardId, after: string | undefined) => {
       const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
       const page = await window.carry(1, this.#shards.listObjects(listing, limit));
@@ -304,7 +309,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   async *#find(type: ObjectDefinition | string, index: string, options: unknown, onWarning: OnWarning) {
-    const shards = createShardFinders(this.#route, await this.#shardIds(), this.#successors);
+    const shards = createFindPageReaders(this.#route, await this.#shardIds(), this.#successors);
     const rounds = createIndexRetrySchedule(this.#timeoutMs);
     yield* findAcrossShards(
       shards,
@@ -335,7 +340,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
     const route = { time: () => this.#registry.time(), as: (caller: string) => createBrowserUserRoute(caller, links) };
-    const attachment = attach(server, options, route, () => this.#attachments.delete(attachment));
+    const attachment = attachGateway(server, options, route, () => this.#attachments.delete(attachment));
     this.#attachments.add(attachment);
     return attachment;
   }
@@ -375,12 +380,12 @@ export class KeyspaceClient extends Administration implements FeedClient {
   }
 
   async #shardOf(key: string): Promise<ShardId> {
-    const slot = slotOf(key);
+    const slot = hashKeyToSlot(key);
     return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
   }
 
   #call(message: Message): Promise<ObjectAnswer> {
-    const known = this.#slots.known(slotOf(message.key));
+    const known = this.#slots.known(hashKeyToSlot(message.key));
     if (known !== undefined) return this.#route.command(this.#ids, known, message);
     return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
   }
@@ -409,7 +414,7 @@ export class KeyspaceClient extends Administration implements FeedClient {
     }
   }
 
-  readonly #operate: CallShardOperation = createOperationCaller((call) =>
+  readonly #operate: CallShardOperation = createShardOperationCaller((call) =>
     this.#shards.callObject(call, { timeoutMs: this.#timeoutMs }),
   );
 }

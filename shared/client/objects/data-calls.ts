@@ -1,7 +1,7 @@
 /** The calls to shards that implement `find` and `follow`, for the client, the HTTP gateway and the test kit. */
 import { type FindRequest, type FoundPage, mergeFoundPages } from "../../objects/find.js";
 import type { FollowedPage, FollowTransport } from "../../objects/follow.js";
-import { operationCall } from "../../objects/operations.js";
+import { encodeShardOperationCall } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
@@ -11,7 +11,7 @@ import { RowPagePrefetcher } from "./page-window.js";
 import { askEachShard, NO_SUCCESSORS } from "./successors.js";
 
 /** Sends calls to the shards of one keyspace and opens watches on them, optionally in the name of a user. */
-export interface DataRoute {
+export interface KeyspaceCallRoute {
   /** The user in whose name the calls are made. Only a host or a web server may specify a caller. */
   readonly caller?: string | undefined;
   call(call: ObjectCall, signal?: AbortSignal): Promise<ObjectAnswer>;
@@ -22,8 +22,8 @@ export interface DataRoute {
  * Returns one function for each shard, which reads a page of `find` results from that shard. If the shard is split, the
  * function continues with its child shards.
  */
-export function createShardFinders(
-  route: DataRoute,
+export function createFindPageReaders(
+  route: KeyspaceCallRoute,
   shardIds: readonly ShardId[],
   successors = NO_SUCCESSORS,
 ): ((request: FindRequest) => Promise<FoundPage>)[] {
@@ -31,7 +31,10 @@ export function createShardFinders(
     let asked = [first];
     return async (request) => {
       const answers = await askEachShard(successors, asked, async (shardId) => {
-        const { value } = await route.call({ ...operationCall(shardId, "find", request), caller: route.caller });
+        const { value } = await route.call({
+          ...encodeShardOperationCall(shardId, "find", request),
+          caller: route.caller,
+        });
         return { shardId, page: decodeValue(value) as FoundPage };
       });
       asked = answers.map(({ shardId }) => shardId);
@@ -42,11 +45,14 @@ export function createShardFinders(
 }
 
 /** Returns the functions with which `follow` reads pages of rows from an object's shard, and watches that shard. */
-export function createFollowTransport(route: DataRoute, shardOf: (key: string) => Promise<ShardId>): FollowTransport {
+export function createFollowTransport(
+  route: KeyspaceCallRoute,
+  shardOf: (key: string) => Promise<ShardId>,
+): FollowTransport {
   const { caller } = route;
   return {
     async page(request, signal) {
-      const call = operationCall(await shardOf(request.key), "follow", request);
+      const call = encodeShardOperationCall(await shardOf(request.key), "follow", request);
       return decodeValue((await route.call({ ...call, caller }, signal)).value) as FollowedPage;
     },
     async *watch(query, signal) {

@@ -3,22 +3,22 @@
  * `exists` needs exactly the same permissions as `keys`. With `caller`, the client sends a dedicated request, and the
  * host calls `authorize` for that user and that single object.
  */
-import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, type IgnoredOptionWarner } from "../../access/option-check.js";
 import { isOpError, OpError } from "../../errors.js";
-import { type Operations, operationCall } from "../../objects/operations.js";
+import { encodeShardOperationCall, type ShardOperationSignatures } from "../../objects/operations.js";
 import type { ObjectListing } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
-import type { DataRoute } from "./data-calls.js";
+import type { KeyspaceCallRoute } from "./data-calls.js";
 import { readCallerOption } from "./object-options.js";
 
-const OPTIONS = { ...CALL_OPTIONS, caller: true } as const;
+const OPTIONS = { ...CALL_OPTION_NAMES, caller: true } as const;
 
 /**
  * Checks the options of `exists`, and returns `caller`. A `caller` that is not a string gets a warning instead of an
  * error, so that code written for version 0.4, which ignored the option, keeps working.
  */
-export function readExistsCallerOption(options: object | undefined, check: OptionCheck): string | undefined {
+export function readExistsCallerOption(options: object | undefined, check: IgnoredOptionWarner): string | undefined {
   check.names(options, OPTIONS);
   if (typeof Object(options).caller === "string") return readCallerOption(options);
   if ("caller" in Object(options)) check.ignores("a caller of exists that is not a string, and asks in its own name");
@@ -27,13 +27,16 @@ export function readExistsCallerOption(options: object | undefined, check: Optio
 
 /** Asks the shard whether the object exists, in the name of the user `route.caller`. */
 export async function existsAsCaller(
-  route: DataRoute,
+  route: KeyspaceCallRoute,
   shardId: ShardId,
-  object: Operations["exists"][0],
+  object: ShardOperationSignatures["exists"][0],
   signal: AbortSignal | undefined,
 ): Promise<boolean> {
   try {
-    const { value } = await route.call({ ...operationCall(shardId, "exists", object), caller: route.caller }, signal);
+    const { value } = await route.call(
+      { ...encodeShardOperationCall(shardId, "exists", object), caller: route.caller },
+      signal,
+    );
     return decodeValue(value) === true;
   } catch (error) {
     // A DL_ERR_INVALID_ARGUMENT without a `reason` means that the host lacks the `exists` operation. Other causes are

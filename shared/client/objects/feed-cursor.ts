@@ -10,7 +10,7 @@
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../codec/bytes.js";
 import { OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { ValueReader, ValueWriter } from "../../objects/value.js";
 
@@ -44,7 +44,7 @@ export function encodeCursor(positions: FeedPositions, types: Types = []): strin
 export function decodeCursor(cursor: unknown, wanted: Types): FeedPositions {
   const { types, positions } = (typeof cursor === "string" && read(Buffer.from(cursor.trim(), "base64url"))) || {};
   if (types === undefined || positions === undefined) {
-    throw invalid(
+    throw invalidArgument(
       `after of changes is ${describeWithoutContent(cursor)}, expected the whole cursor of a batch, or undefined`,
     );
   }

@@ -1,8 +1,8 @@
 /** The change feed on one shard, against a plain mirror. test/sim/hosts/feed-readers.ts adds faults and splits. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { FEED_PAGE } from "../../../nodehost/objects/admin/feed-page.js";
-import { decodePosition } from "../../../nodehost/objects/admin/feed-position.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page.js";
+import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
 import { type ChangeBatch, collection, defineObject } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
@@ -10,7 +10,7 @@ import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { volume } from "../../../test/kit/volume.js";
 import { OpError } from "../../errors.js";
-import { Feed } from "./feed.js";
+import { ChangeFeedReader } from "./feed.js";
 import { decodeCursor, encodeCursor } from "./feed-cursor.js";
 
 const Note = defineObject("note", {
@@ -78,11 +78,11 @@ test("caughtUp comes without a change, and a signal, return or close ends a feed
 });
 
 test("a mirror equals the export after random steps, whatever cursor it goes back to", async (t) => {
-  const page = { ...FEED_PAGE };
-  t.after(() => Object.assign(FEED_PAGE, page));
+  const page = { ...FEED_PAGE_LIMITS };
+  t.after(() => Object.assign(FEED_PAGE_LIMITS, page));
   for (let seed = 1; seed <= volume(4, 200); seed++) {
     const [random, asRecords] = [seededRandom(seed), seed % 2 === 0];
-    Object.assign(FEED_PAGE, { objects: 1 + random.int(4), keys: 1 + random.int(40) });
+    Object.assign(FEED_PAGE_LIMITS, { objects: 1 + random.int(4), keys: 1 + random.int(40) });
     const [objects, mirror, cursors] = [new TestObjects([Shelf]), new Mirror(asRecords), [] as string[]];
     const step = () => objects.object(Shelf, `${random.int(6)}`).step(random.int(1e6));
     const read = () => objects[asRecords ? "recordChanges" : "changes"]({ after: cursors.at(-1) });
@@ -107,7 +107,7 @@ test("many objects, rows and timers come in several pages, from the log and from
   const objects = new TestObjects([Shelf]);
   const after = await cursorOf(objects);
   const timers = Array.from({ length: 2_500 }, (_, at) => ({ name: `${at}`, time: 2e12, command: "ring", args: [] }));
-  const small = Array.from({ length: 2 * FEED_PAGE.objects }, (_, at) => shelfRecord(`${at}`, 0));
+  const small = Array.from({ length: 2 * FEED_PAGE_LIMITS.objects }, (_, at) => shelfRecord(`${at}`, 0));
   await objects.import([...small, { ...shelfRecord("large", 9_000), timers }]);
   for (const options of [{ after }, {}]) {
     const mirror = new Mirror(true);
@@ -163,8 +163,8 @@ test("the format of a cursor does not change", () => {
   assert.equal(encodeCursor(new Map([[0, position]]), ["a"]), "AQEBYQEAEQECAwQFBgcAAQFhAWIBAWMAm4TSYQ");
   const listing = { type: "a", key: "b", part: "c", afterKey: undefined };
   const numbers = { logId: 1, shardId: 2, lineage: 3, slots: 4, offset: 5, seen: 11, checksum: 7 };
-  assert.deepEqual(decodePosition(position), { ...numbers, afterKey: undefined, listing });
-  for (const at of position.keys()) assert.throws(() => decodePosition(position.subarray(0, at)), INVALID);
+  assert.deepEqual(decodeFeedPosition(position), { ...numbers, afterKey: undefined, listing });
+  for (const at of position.keys()) assert.throws(() => decodeFeedPosition(position.subarray(0, at)), INVALID);
 });
 
 for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as const) {
@@ -177,6 +177,6 @@ for (const code of ["DL_ERR_SHARD_NOT_FOUND", "DL_ERR_DEPLOYMENT_MISMATCH"] as c
       shards: async () => [{ shardId: 1, firstSlot: 0, lastSlot: 1 }],
       now: () => 0,
     };
-    await assert.rejects(new Feed(port, {}, false).batches().next(), { retryable: true, cause: gone });
+    await assert.rejects(new ChangeFeedReader(port, {}, false).batches().next(), { retryable: true, cause: gone });
   });
 }

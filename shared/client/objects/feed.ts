@@ -12,8 +12,8 @@
  */
 import { once, setMaxListeners } from "node:events";
 import { defined } from "../../assert.js";
-import { type ErrorCode, hasReason, isOpError, OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { type ErrorCode, hasErrorReason, isOpError, OpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { isBytes } from "../../kinds.js";
 import type {
   ChangeBatch,
@@ -25,17 +25,22 @@ import type {
 } from "../../objects/changes.js";
 import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition } from "../../objects/define.js";
-import { type EncodedChange, type ObjectRecord, type ObjectTimer, operationCall } from "../../objects/operations.js";
-import { OPERATION_TYPE } from "../../objects/port.js";
+import {
+  type EncodedChange,
+  encodeShardOperationCall,
+  type ObjectRecord,
+  type ObjectTimer,
+} from "../../objects/operations.js";
+import { SHARD_OPERATION_TYPE } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
-import type { DataRoute } from "./data-calls.js";
+import type { KeyspaceCallRoute } from "./data-calls.js";
 import { decodeCursor, encodeCursor, type FeedPositions } from "./feed-cursor.js";
-import { ShardFeed } from "./shard-feed.js";
+import { ShardChangeLogReader } from "./shard-feed.js";
 import type { SplitSuccessorFinder } from "./successors.js";
-import { timerFields } from "./timer-transfer.js";
+import { decodeTimerFields } from "./timer-transfer.js";
 
 const CONCURRENT_SHARDS = 16;
 /** Once a batch has this size, no further shards are asked. */
@@ -62,7 +67,7 @@ export interface FeedShard {
 
 /** What the change feed needs from its client: access to the shards of one keyspace, and a clock. */
 export interface FeedKeyspaceAccess {
-  readonly route: DataRoute;
+  readonly route: KeyspaceCallRoute;
   readonly successors: SplitSuccessorFinder;
   /** Aborts when the client is closed. */
   readonly closed: AbortSignal;
@@ -118,13 +123,13 @@ interface LastPage {
  * The state of one `for await` loop over the change feed. With `asRecords`, the changes have all the fields of an
  * export. Without it, the batches have only the fields of a `ChangeBatch`.
  */
-export class Feed {
+export class ChangeFeedReader {
   readonly #port: FeedKeyspaceAccess;
   readonly #options: FeedOptions;
   readonly #asRecords: boolean;
   readonly #positions: FeedPositions;
   readonly #lastPages = new Map<ShardId, LastPage>();
-  readonly #shardFeeds = new Map<ShardId, ShardFeed>();
+  readonly #shardFeeds = new Map<ShardId, ShardChangeLogReader>();
   readonly #ended = new AbortController();
   readonly #watched = new Set<ShardId>();
   /** Aborts when a watch ends. */
@@ -239,10 +244,13 @@ export class Feed {
     return page.bytes;
   }
 
-  #openShard({ shardId, firstSlot, lastSlot }: FeedShard): ShardFeed {
-    const feed = new ShardFeed(async (fields) => {
+  #openShard({ shardId, firstSlot, lastSlot }: FeedShard): ShardChangeLogReader {
+    const feed = new ShardChangeLogReader(async (fields) => {
       const request = { ...fields, firstSlot, lastSlot, types: this.#options.types, asRecords: this.#asRecords };
-      const { value } = await this.#port.route.call(operationCall(shardId, "changes", request), this.#ended.signal);
+      const { value } = await this.#port.route.call(
+        encodeShardOperationCall(shardId, "changes", request),
+        this.#ended.signal,
+      );
       return { ...(decodeValue(value) as ChangesPage<EncodedChange>), bytes: value.length };
     });
     // Forget the feeds of shards that the keyspace no longer has, such as the parent of a split. A child of that split
@@ -282,7 +290,7 @@ export class Feed {
    */
   async #watch({ shardId, firstSlot }: FeedShard): Promise<void> {
     const args = defined(this.#positions.get(firstSlot), "the position in a shard that was read");
-    const query = encodeWatchQuery({ type: OPERATION_TYPE, key: "", name: "changes", args });
+    const query = encodeWatchQuery({ type: SHARD_OPERATION_TYPE, key: "", name: "changes", args });
     this.#watched.add(shardId);
     try {
       for await (const { value } of this.#port.route.watch(shardId, query, this.#ended.signal)) {
@@ -309,10 +317,10 @@ export function checkChangesOptions(options: ChangesOptions): FeedOptions {
   const { after, types, signal } = options;
   const isType = (type: unknown): boolean => typeof type === "string" || isObjectDefinition(type);
   if (types !== undefined && !(Array.isArray(types) && types.length > 0 && types.every(isType))) {
-    throw invalid("types of changes must be an array with at least one definition or name, such as [Order]");
+    throw invalidArgument("types of changes must be an array with at least one definition or name, such as [Order]");
   }
   if (signal !== undefined && typeof signal?.addEventListener !== "function")
-    throw invalid("signal of changes must be an AbortSignal");
+    throw invalidArgument("signal of changes must be an AbortSignal");
   return {
     after: after ?? undefined,
     types: types?.map((type) => (typeof type === "string" ? type : type.name)),
@@ -332,7 +340,7 @@ const REPLACED: Partial<Record<ErrorCode, string>> = {
 
 function explainToReader(error: unknown): unknown {
   const cause = isOpError(error) ? REPLACED[error.code] : undefined;
-  if (cause === undefined) return explainOldHost(error);
+  if (cause === undefined) return toChangeLogVersionError(error);
   return new OpError("DL_ERR_SHARD_NOT_READY", `${cause}; start again with the last cursor`, { cause: error });
 }
 
@@ -340,8 +348,8 @@ function explainToReader(error: unknown): unknown {
  * Converts an "unknown operation" error to DL_ERR_VERSION. A host before version 0.7 can neither read nor configure a
  * change log.
  */
-export function explainOldHost(error: unknown): unknown {
-  if (!hasReason(error, "unknownOperation")) return error;
+export function toChangeLogVersionError(error: unknown): unknown {
+  if (!hasErrorReason(error, "unknownOperation")) return error;
   return new OpError("DL_ERR_VERSION", levelNeededMessage("the change log", "changeLog"), { cause: error });
 }
 
@@ -353,7 +361,9 @@ function decodeChange(change: EncodedChange): RecordChange {
       { ...others, set: set.map(([key, value, version]) => ({ key, value: decodeValue(value), version })) },
     ];
   });
-  const timers = change.timers && { timers: { ...change.timers, set: timerFields(change.timers.set).timers ?? [] } };
+  const timers = change.timers && {
+    timers: { ...change.timers, set: decodeTimerFields(change.timers.set).timers ?? [] },
+  };
   return {
     ...change,
     state: decodeValue(change.state),

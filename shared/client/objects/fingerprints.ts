@@ -41,7 +41,7 @@ function mixIn(hash: number, unit: number, factor: number): number {
  * A compact set of the names of imported objects or rows, for finding duplicates. It is a hash table with linear
  * probing, which maps a 63-bit hash of each name to the checksums of the content.
  */
-export class Fingerprints {
+export class ImportDuplicateDetector {
   #slots = new Int32Array(2 * SLOT_WORDS);
   #size = 0;
 

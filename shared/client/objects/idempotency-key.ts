@@ -8,7 +8,7 @@
  */
 
 import { createHash } from "node:crypto";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import type { ObjectCall } from "../../objects/port.js";
 
 /** A string of RFC 8941, in which a backslash escapes a quote or a backslash. */
@@ -24,10 +24,10 @@ export function deriveIdempotentClientIds(
   { caller, type, key, name }: Pick<ObjectCall, "caller" | "type" | "key" | "name">,
   headers: readonly string[],
 ): { readonly client: string; readonly alias: string } {
-  if (new Set(headers).size > 1) throw invalid("the request has several Idempotency-Keys, expected one");
+  if (new Set(headers).size > 1) throw invalidArgument("the request has several Idempotency-Keys, expected one");
   const [header = ""] = headers;
   const bare = QUOTED.exec(header)?.[1]?.replace(/\\(.)/g, "$1");
-  if ((bare ?? header) === "") throw invalid("Idempotency-Key is empty, expected a new UUID for each command");
+  if ((bare ?? header) === "") throw invalidArgument("Idempotency-Key is empty, expected a new UUID for each command");
   const other = bare ?? `"${header.replace(/["\\]/g, "\\$&")}"`;
   // The hash includes the caller, so that no caller gets the stored answer of another caller.
   const hash = (form: string): string =>

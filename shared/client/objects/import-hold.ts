@@ -7,7 +7,7 @@
  * that all of them are written. A repeated import that finds this note writes nothing, because writing again would
  * bring back objects and timers that have ended since the first run.
  */
-import { hasReason, OpError } from "../../errors.js";
+import { hasErrorReason, OpError } from "../../errors.js";
 import type { ImportId, ImportState } from "../../objects/imports.js";
 import type { CallShardOperation } from "../../objects/operations.js";
 import type { ShardId } from "../../types/ids.js";
@@ -114,7 +114,7 @@ export class ImportTimerSuspension {
     try {
       return await this.#operate(this.#shardId, "importState", this.#id);
     } catch (error) {
-      if (hasReason(error, "unknownOperation")) return undefined;
+      if (hasErrorReason(error, "unknownOperation")) return undefined;
       throw error;
     }
   }

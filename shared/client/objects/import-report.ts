@@ -1,10 +1,10 @@
 /** Collects the result for each object of an import, and names the objects that were skipped. */
-import { type ImportPageResult, RecordResult } from "../../objects/imports.js";
+import { type ImportPageResult, ImportRecordResult } from "../../objects/imports.js";
 import type { EncodedRecord } from "../../objects/operations.js";
 import { hasIfRevision } from "../../objects/revision.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ObjectName } from "./import-hold.js";
-import { nameOf } from "./record-kinds.js";
+import { formatObjectName } from "./record-kinds.js";
 
 /** The maximum number of objects that the warning about skipped objects names. */
 const NAMES_MAX = 20;
@@ -31,16 +31,16 @@ export class ImportReport {
 
   /** Records the result of one page, and returns how many of the page's objects were written. */
   addPage(records: readonly EncodedRecord[], result: ImportPageResult): number {
-    const written = countWritten(result);
+    const written = countWrittenObjects(result);
     this.imported += written;
     if (typeof result === "number" && written > 0) {
       this.#unnamed += records.length - written;
       return written;
     }
     for (const [at, record] of records.entries()) {
-      const own = typeof result === "number" ? RecordResult.Skipped : result[at];
-      if (own === RecordResult.Skipped) this.addSkipped(record);
-      else if (own === RecordResult.DroppedWork) this.droppedWork.push({ type: record.type, key: record.key });
+      const own = typeof result === "number" ? ImportRecordResult.Skipped : result[at];
+      if (own === ImportRecordResult.Skipped) this.addSkipped(record);
+      else if (own === ImportRecordResult.DroppedWork) this.droppedWork.push({ type: record.type, key: record.key });
     }
     return written;
   }
@@ -49,7 +49,7 @@ export class ImportReport {
     const object = { type: record.type, key: record.key };
     if (hasIfRevision(record)) this.conflicts.push(object);
     else if (this.#onSkipped !== undefined) this.#onSkipped(object);
-    else if (++this.#skipped <= NAMES_MAX) this.#names.push(nameOf(object));
+    else if (++this.#skipped <= NAMES_MAX) this.#names.push(formatObjectName(object));
   }
 
   *warnings(): Iterable<string> {
@@ -61,6 +61,6 @@ export class ImportReport {
 }
 
 /** Returns how many objects of one imported page the shard has written. */
-export function countWritten(result: ImportPageResult): number {
-  return typeof result === "number" ? result : result.filter((one) => one !== RecordResult.Skipped).length;
+export function countWrittenObjects(result: ImportPageResult): number {
+  return typeof result === "number" ? result : result.filter((one) => one !== ImportRecordResult.Skipped).length;
 }

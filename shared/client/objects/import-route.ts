@@ -7,12 +7,17 @@
  */
 import { isOpError } from "../../errors.js";
 import type { ImportPageResult } from "../../objects/imports.js";
-import { type CallShardOperation, type ImportPage, type Operations, operationCall } from "../../objects/operations.js";
+import {
+  type CallShardOperation,
+  encodeShardOperationCall,
+  type ImportPage,
+  type ShardOperationSignatures,
+} from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
-import { countWritten } from "./import-report.js";
+import { countWrittenObjects } from "./import-report.js";
 import type { SplitSuccessorFinder } from "./successors.js";
 
 /** Finds the shards of one keyspace: the shard that has a key, and the children of a shard that was split. */
@@ -25,19 +30,19 @@ export interface KeyspaceShardLookup {
  * A function that sends a call. All calls through one such function have the same call id, by which shards recognize a
  * retry.
  */
-export type FixedIdSender = (call: ObjectCall) => Promise<ObjectAnswer>;
+export type FixedCallIdSender = (call: ObjectCall) => Promise<ObjectAnswer>;
 
 /**
  * Writes one page of imported records to a shard. If the shard was split, the records are divided among its children.
  */
-export async function writePage(
+export async function writeImportPage(
   shards: KeyspaceShardLookup,
-  send: FixedIdSender,
+  send: FixedCallIdSender,
   shardId: ShardId,
   page: ImportPage,
 ): Promise<ImportPageResult> {
   const write = async (to: ShardId) =>
-    decodeValue((await send(operationCall(to, "import", page))).value) as ImportPageResult;
+    decodeValue((await send(encodeShardOperationCall(to, "import", page))).value) as ImportPageResult;
   let isUnsure = false;
   try {
     return await write(shardId);
@@ -49,8 +54,8 @@ export async function writePage(
   const results = new Uint8Array(page.records.length);
   for (const [child, records] of await byShard(shards, page.records)) {
     try {
-      const part = await writePage(shards, send, child, { ...page, records });
-      written += countWritten(part);
+      const part = await writeImportPage(shards, send, child, { ...page, records });
+      written += countWrittenObjects(part);
       if (typeof part !== "number") {
         for (const [at, record] of records.entries()) results[page.records.indexOf(record)] = part[at] ?? 0;
       }
@@ -92,12 +97,14 @@ export function withRetryAfterSplit(shards: KeyspaceShardLookup, operate: CallSh
     } catch (error) {
       const [first = shardId] = await shards.successors(shardId, error);
       const { key, objects } = Object(argument);
-      if (name === "sizes") return (await sizesOf(objects)) as Operations[typeof name][1];
+      if (name === "sizes") return (await sizesOf(objects)) as ShardOperationSignatures[typeof name][1];
       return await across(typeof key === "string" ? await shards.shardOf(key) : first, name, argument);
     }
   };
-  const sizesOf = async (objects: Operations["sizes"][0]["objects"]): Promise<Operations["sizes"][1]> => {
-    const found = new Map<unknown, Operations["sizes"][1][number] | undefined>();
+  const sizesOf = async (
+    objects: ShardOperationSignatures["sizes"][0]["objects"],
+  ): Promise<ShardOperationSignatures["sizes"][1]> => {
+    const found = new Map<unknown, ShardOperationSignatures["sizes"][1][number] | undefined>();
     for (const [shardId, own] of await byShard(shards, objects)) {
       const sizes = await across(shardId, "sizes", { objects: own, withEffects: true, withReplies: true });
       for (const [at, object] of own.entries()) found.set(object, sizes[at]);

@@ -7,7 +7,7 @@ import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { STABLE_ERROR_PHRASES } from "../../codec/older-peers.js";
 import { OpError } from "../../errors.js";
-import { operationCall } from "../../objects/operations.js";
+import { encodeShardOperationCall } from "../../objects/operations.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
@@ -41,7 +41,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
   const links = { registry: { addressesOf: () => addresses }, shards, timeoutMs: HANG_MS };
   const operate: CallShardOperation = async (shardId, name, argument) =>
     decodeValue(
-      (await shards.callObject(operationCall(shardId, name, argument), { timeoutMs: HANG_MS })).value,
+      (await shards.callObject(encodeShardOperationCall(shardId, name, argument), { timeoutMs: HANG_MS })).value,
     ) as never;
   const mixed = await findFailures(links, operate, [1, 2], {});
   assert.deepEqual([mixed.failing.map(({ text }) => text), mixed.calls], [["TypeError: x"], []]);
@@ -55,7 +55,7 @@ test("an error report has what each host can tell, whether it is healthy, broken
     throw new OpError("DL_ERR_NOT_LEADER");
   };
   const error = await shards
-    .callObject(operationCall(3, "status", undefined), { timeoutMs: 300 })
+    .callObject(encodeShardOperationCall(3, "status", undefined), { timeoutMs: 300 })
     .catch((cause) => cause);
   assert.notEqual(error.code, "DL_ERR_NOT_LEADER");
 });

@@ -2,10 +2,10 @@
 import { errorText } from "../../errors.js";
 import {
   type EncodedFailure,
+  encodeShardOperationCall,
   type FailureReport,
   type ObjectFailure,
   type ObjectInspection,
-  operationCall,
   type TaskSelection,
 } from "../../objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
@@ -13,7 +13,7 @@ import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
 import { askEachShard, NO_SUCCESSORS, type SplitSuccessorFinder } from "./successors.js";
-import { timerFields } from "./timer-transfer.js";
+import { decodeTimerFields } from "./timer-transfer.js";
 import type { CallShardOperation } from "./transfer.js";
 
 interface Caller {
@@ -40,7 +40,7 @@ export async function inspectObject(
     exists: state !== undefined,
     ...rest,
     ...(state !== undefined && { state: decodeValue(state) }),
-    ...timerFields(timers),
+    ...decodeTimerFields(timers),
     ...(effects && { effects: effects.map((effect) => ({ ...effect, args: argumentsOf(effect.args) })) }),
     waiting: waiting.map(({ name, args }) => ({ name, args: argumentsOf(args) })),
     failing: failing.map(decoded),
@@ -105,7 +105,7 @@ async function recentOf(
   address: string,
   shardIds: readonly ShardId[],
 ): Promise<readonly EncodedFailure[]> {
-  const call = operationCall(shardIds[0] ?? 0, "failedCalls", { shardIds });
+  const call = encodeShardOperationCall(shardIds[0] ?? 0, "failedCalls", { shardIds });
   return decodeValue((await shards.host(address).callObject(call, { timeoutMs })).value) as EncodedFailure[];
 }
 

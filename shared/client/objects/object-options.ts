@@ -1,6 +1,6 @@
 /** The options of one handle, and their checks. */
 
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { checkOptionsObject } from "../../objects/collection.js";
 import type { ObjectOptions } from "../../objects/definition.js";
 import type { FollowOptions } from "../../objects/follow.js";
@@ -37,15 +37,15 @@ const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
   const { idempotencyKey, signal, timeoutMs } = checkOptionsObject(options, "object", names);
   if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
-    throw invalid(
+    throw invalidArgument(
       `idempotencyKey is ${describeWithoutContent(idempotencyKey)}, expected a string such as a new UUID for each command`,
     );
   }
   if (signal !== undefined && typeof Object(signal).addEventListener !== "function") {
-    throw invalid(`signal is ${describeWithoutContent(signal)}, expected an AbortSignal`);
+    throw invalidArgument(`signal is ${describeWithoutContent(signal)}, expected an AbortSignal`);
   }
   if (timeoutMs !== undefined && !(typeof timeoutMs === "number" && timeoutMs > 0 && timeoutMs <= TIMEOUT_MAX_MS)) {
-    throw invalid(
+    throw invalidArgument(
       `timeoutMs is ${describeWithoutContent(timeoutMs)}, expected milliseconds from 1 to ${TIMEOUT_MAX_MS}`,
     );
   }
@@ -71,7 +71,7 @@ export function readCallerOption(options: unknown): string | undefined {
     return caller;
   }
   const expected = `a user's name of 1 to ${CALLER_CHARS_MAX} characters`;
-  throw invalid(
+  throw invalidArgument(
     `caller is ${describeWithoutContent(caller)}, expected ${expected}; leave it out to call in the name of this client`,
   );
 }

@@ -10,7 +10,7 @@ import {
   type ImportPage,
 } from "../../objects/operations.js";
 import { encodeValue } from "../../objects/value.js";
-import { PageWindow, RowPagePrefetcher } from "./page-window.js";
+import { InFlightPageWindow, RowPagePrefetcher } from "./page-window.js";
 import { readShardPages, readShardPagesWithPrefetch } from "./successors.js";
 import { exportShards, importRecords } from "./transfer.js";
 
@@ -83,7 +83,7 @@ test("guesses that are wrong or fail lose no row and repeat none", async (t) => 
 
 test("shards that are read ahead give their pages and errors in the order of shards that are not", async (t) => {
   const { seen, carry } = lineOf(t, 120, 1);
-  const window = new PageWindow();
+  const window = new InFlightPageWindow();
   const successors = async (shardId: number, error: unknown) => (shardId === 4 ? [5, 6] : Promise.reject(error));
   const read = async (shardId: number, from = 0) => {
     await window.carry(1, carry());

@@ -17,7 +17,7 @@ const PAGES_MAX = 32;
 const SLOW_MS = 500;
 
 /** The number of pages that a transfer may have in flight. It adapts to the latency of the requests. */
-export class PageWindow {
+export class InFlightPageWindow {
   readonly #max: number;
   readonly #tolerance: number;
   #size = 1;
@@ -96,7 +96,7 @@ const STRIDE = 0.95;
  * slow network: few pages are prefetched for it, and its rows stay fresh.
  */
 export class RowPagePrefetcher<Page extends RowPage> {
-  readonly #window = new PageWindow();
+  readonly #window = new InFlightPageWindow();
   #ahead: { readonly after: number; readonly page: Promise<Page | undefined>; end(pages: number): void }[] = [];
   /** The width of the key range of each recent full page. These widths are used to guess where the next pages begin. */
   #spans: number[] = [];

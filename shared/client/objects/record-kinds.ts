@@ -4,9 +4,9 @@
  * is missing.
  */
 
-import { copyError, detailOf, isOpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
-import { checkKey } from "../../objects/define.js";
+import { copyError, errorDetailOf, isOpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
+import { checkObjectKey } from "../../objects/define.js";
 import type { ObjectRecord } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 
@@ -14,11 +14,11 @@ import { describeWithoutContent } from "../../objects/order.js";
  * What a record of an import contains: an object, only rows, or only timers. Rows and timers belong to an object whose
  * own record comes later.
  */
-export type RecordKind = "object" | "rows" | "timers";
+export type ImportRecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
 /** The fields that each kind of imported record may have. */
-export const RECORD_FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
+export const IMPORT_RECORD_FIELDS: Readonly<Record<ImportRecordKind, readonly string[]>> = {
   object: [
     "type",
     "key",
@@ -48,14 +48,14 @@ export function isGiven(value: unknown): boolean {
 }
 
 /**
- * Returns the kind of a record. It also checks the type and the key, so that `nameOf` works for the record. Throws
- * DL_ERR_INVALID_ARGUMENT.
+ * Returns the kind of a record. It also checks the type and the key, so that `formatObjectName` works for the record.
+ * Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function kindOf(record: ObjectRecord): RecordKind {
+export function classifyImportRecord(record: ObjectRecord): ImportRecordKind {
   const { type, key, state, collection, rows, timers } = Object(record);
-  checkKey(key);
+  checkObjectKey(key);
   if (typeof type !== "string") {
-    throw invalid(
+    throw invalidArgument(
       `the type of ${JSON.stringify(key)} is ${describeWithoutContent(type)}, expected the name given to defineObject`,
     );
   }
@@ -64,17 +64,17 @@ export function kindOf(record: ObjectRecord): RecordKind {
 }
 
 /** Yields a warning for each field that is not valid in this kind of record. The import ignores such fields. */
-export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable<string> {
+export function* ignoredFieldWarnings(record: ObjectRecord, kind: ImportRecordKind): Iterable<string> {
   for (const [name, value] of Object.entries(record)) {
-    if (RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
-    yield RECORD_FIELDS.object.includes(name)
+    if (IMPORT_RECORD_FIELDS[kind].includes(name) || !isGiven(value)) continue;
+    yield IMPORT_RECORD_FIELDS.object.includes(name)
       ? `${name} is ignored in records with ${kind}: put it into the record with the state`
-      : `${JSON.stringify(name)} is ignored, expected ${RECORD_FIELDS[kind].join(", ")}`;
+      : `${JSON.stringify(name)} is ignored, expected ${IMPORT_RECORD_FIELDS[kind].join(", ")}`;
   }
 }
 
 /** Names the object of a record by its type and key, such as `account "alice"`. */
-export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): string {
+export function formatObjectName({ type, key }: Pick<ObjectRecord, "type" | "key">): string {
   return `${type} ${JSON.stringify(key)}`;
 }
 
@@ -84,18 +84,18 @@ export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): strin
  */
 export function countMismatchError(what: string, field: string, stated: number, found: number): Error {
   const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
-  return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
+  return invalidArgument(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
 }
 
 /** The error for rows or timers that are left at the end of the import, because no record of their object followed. */
-export function orphanedRecordsError(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
+export function orphanedRecordsError(kind: ImportRecordKind, what: string, place: string, hasCome: boolean): Error {
   const hint = hasCome ? ": move them before the record with its state" : "";
-  return invalid(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);
+  return invalidArgument(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);
 }
 
 /** Prefixes the detail of an error with the record's location. */
 export function withRecordLocation(error: unknown, place: string): unknown {
   if (!isOpError(error)) return error;
-  const detail = detailOf(error);
+  const detail = errorDetailOf(error);
   return copyError(error, { detail: detail === "" ? place : `${place}: ${detail}` });
 }

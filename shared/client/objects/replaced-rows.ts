@@ -7,7 +7,7 @@ import {
 } from "../../objects/operations.js";
 import { hasIfRevision } from "../../objects/revision.js";
 import type { ShardId } from "../../types/ids.js";
-import { nameOf } from "./record-kinds.js";
+import { formatObjectName } from "./record-kinds.js";
 
 /**
  * An imported record that may replace an existing object. `covered` names the collections that may be replaced without
@@ -52,6 +52,6 @@ export async function findDataLossWarnings(
       effects && `gives up its ${effects} unfinished effects, which may have happened: neither done nor failed runs`,
       replies && `drops the ${replies} replies that it awaits`,
     ];
-    return `replacing ${nameOf(record)} ${losses.filter(Boolean).join(", and ")}`;
+    return `replacing ${formatObjectName(record)} ${losses.filter(Boolean).join(", and ")}`;
   });
 }

@@ -3,10 +3,10 @@ import { BROWSER_TYPE_PREFIX, type CallId, type ObjectAnswer, type ObjectCall } 
 import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import type { CallerRoute } from "../../web/gateway/route.js";
+import type { CallerTransport } from "../../web/gateway/route.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
 import type { CallIdAllocator } from "./call-ids.js";
-import { createFollowTransport, type DataRoute } from "./data-calls.js";
+import { createFollowTransport, type KeyspaceCallRoute } from "./data-calls.js";
 
 /** The caller of a `Route`'s calls, and the additional checks that hosts must apply to those calls. */
 interface Sender {
@@ -38,7 +38,7 @@ interface CommandOptions extends Limit {
  * Sends object calls and watches to the shards of a keyspace, all with the same caller. It is unrelated to the public
  * `Route` function of a ShardClient.
  */
-export class Route implements DataRoute {
+export class Route implements KeyspaceCallRoute {
   readonly caller: string | undefined;
   readonly #shards: Shards;
   readonly #timeoutMs: number;
@@ -131,7 +131,7 @@ export interface BrowserRouteOptions {
 export function createBrowserUserRoute(
   caller: string,
   { shards, timeoutMs, shardOf }: BrowserRouteOptions,
-): CallerRoute {
+): CallerTransport {
   const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_TYPE_PREFIX });
   return {
     call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit),

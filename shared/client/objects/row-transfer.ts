@@ -5,7 +5,7 @@
  */
 
 import { isOpError, OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { checkOptionsObject, checkWholeNumber, type Row } from "../../objects/collection.js";
 import {
@@ -18,19 +18,19 @@ import {
   sizeOfRow,
 } from "../../objects/operations.js";
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
-import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js";
+import { decodeValue, EXACT_ENCODING, encodeWith, isPlain } from "../../objects/value.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
-import { checksumOf, Fingerprints } from "./fingerprints.js";
-import { PageWindow, RowPagePrefetcher } from "./page-window.js";
+import { checksumOf, ImportDuplicateDetector } from "./fingerprints.js";
+import { InFlightPageWindow, RowPagePrefetcher } from "./page-window.js";
 import {
   countMismatchError,
+  formatObjectName,
   isGiven,
-  nameOf,
   orphanedRecordsError,
   type RecordWarningHandler,
 } from "./record-kinds.js";
-import { timerFields, timerRecords } from "./timer-transfer.js";
+import { decodeTimerFields, exportTimerRecords } from "./timer-transfer.js";
 
 /** The memory limit for imported rows that wait in the client for their object's record. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
@@ -60,7 +60,7 @@ export async function* exportObjectRecords(
 ): AsyncGenerator<ObjectRecord> {
   const { collections, timers, hasMoreTimers, ...encoded } = record;
   let separateTimers = 0;
-  for await (const part of hasMoreTimers === true ? timerRecords(operate, shardId, record) : []) {
+  for await (const part of hasMoreTimers === true ? exportTimerRecords(operate, shardId, record) : []) {
     separateTimers += part.timers?.length ?? 0;
     yield part;
   }
@@ -78,7 +78,7 @@ export async function* exportObjectRecords(
   yield {
     ...encoded,
     state: decodeValue(encoded.state),
-    ...timerFields(timers),
+    ...decodeTimerFields(timers),
     ...(decoded && { collections: Object.fromEntries(decoded) }),
     ...(separateRows.size > 0 && { separateRows: Object.fromEntries(separateRows) }),
     ...(separateTimers > 0 && { separateTimers }),
@@ -128,7 +128,7 @@ interface Gathered extends Target {
   readonly name: string;
   /** The location in the input of the collection's first record. */
   readonly place: string;
-  readonly keys: Fingerprints;
+  readonly keys: ImportDuplicateDetector;
   checksum: number;
   /** The rows that have not been sent to the shard yet. */
   rows: EncodedRow[];
@@ -181,7 +181,7 @@ export class RowImport {
    * one request, instead of several concurrent ones. Concurrent requests could overtake each other, and a shard ignores
    * a part that overtakes an earlier part.
    */
-  readonly #window = new PageWindow(PART_PAGES_MAX, 3);
+  readonly #window = new InFlightPageWindow(PART_PAGES_MAX, 3);
   readonly #acceptances = new Map<string, Acceptance>();
   /**
    * The combinations of shard, row version and object type that the shard has accepted, so that each is checked once.
@@ -199,7 +199,9 @@ export class RowImport {
     const { type, key, collection, rows } = record;
     const target = { shardId, type, key };
     if (typeof collection !== "string" || isGiven(record.state) || isGiven(record.collections)) {
-      throw invalid(`${nameOf(target)}: a record with rows needs the name of their collection, and has no state`);
+      throw invalidArgument(
+        `${formatObjectName(target)}: a record with rows needs the name of their collection, and has no state`,
+      );
     }
     const { refusal, isStorable } = await this.#acceptance(target, collection);
     if (!isStorable) throw refusal;
@@ -218,9 +220,10 @@ export class RowImport {
     if (this.#ahead.size === 0 && !isGiven(record.collections ?? record.separateRows)) {
       return { collections: [], covered: [], checksum: 0, hasSeparate: false };
     }
-    const what = nameOf(target);
+    const what = formatObjectName(target);
     const all = record.collections ?? {};
-    if (!isPlain(all)) throw invalid(`collections of ${what} must be an object, such as { name: { rows: […] } }`);
+    if (!isPlain(all))
+      throw invalidArgument(`collections of ${what} must be an object, such as { name: { rows: […] } }`);
     const separate = [...(this.#ahead.get(what)?.values() ?? [])];
     const hasSeparate = separate.some(({ keys }) => keys.size > 0);
     const covered = checkCounts(record, separate);
@@ -267,11 +270,11 @@ export class RowImport {
   }
 
   #gathered({ shardId, type, key }: Target, name: string, place: string): Gathered {
-    const what = nameOf({ type, key });
+    const what = formatObjectName({ type, key });
     const ofObject = this.#ahead.get(what) ?? new Map<string, Gathered>();
     const gathered = ofObject.get(name) ?? {
       ...{ shardId, type, key, name, place },
-      ...{ keys: new Fingerprints(), checksum: 0, rows: [], bytes: 0, staged: undefined },
+      ...{ keys: new ImportDuplicateDetector(), checksum: 0, rows: [], bytes: 0, staged: undefined },
     };
     this.#ahead.set(what, ofObject.set(name, gathered));
     return gathered;
@@ -282,7 +285,7 @@ export class RowImport {
    * is harmless, and the row counts once.
    */
   async #add(gathered: Gathered, given: unknown): Promise<void> {
-    const what = `${gathered.name} of ${nameOf(gathered)}`;
+    const what = `${gathered.name} of ${formatObjectName(gathered)}`;
     for (const row of encodeRows(given, what)) {
       const [key, value, version] = row;
       if (version !== undefined) await this.#checkVersion(gathered, version);
@@ -291,7 +294,7 @@ export class RowImport {
       const earlier = gathered.keys.add(name, [checksum, value.length]);
       if (earlier?.[0] === checksum && earlier[1] === value.length) continue;
       if (earlier !== undefined)
-        throw invalid(`row ${JSON.stringify(key)} of ${what} occurs twice, with different values`);
+        throw invalidArgument(`row ${JSON.stringify(key)} of ${what} occurs twice, with different values`);
       gathered.checksum = (gathered.checksum + checksum) | 0;
       if (!this.#writes) continue;
       if (gathered.rows.push(row) === 1) this.#held.add(gathered);
@@ -364,8 +367,9 @@ export class RowImport {
 function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
   const { separateRows } = record;
   if (!isGiven(separateRows)) return [];
-  const what = nameOf(record);
-  if (!isPlain(separateRows)) throw invalid(`separateRows of ${what} must be an object, such as { messages: 9000 }`);
+  const what = formatObjectName(record);
+  if (!isPlain(separateRows))
+    throw invalidArgument(`separateRows of ${what} must be an object, such as { messages: 9000 }`);
   const stated = new Map(Object.entries(separateRows).filter(([, count]) => isGiven(count)));
   const found = new Map(separate.map(({ name, keys }) => [name, keys.size]));
   for (const name of new Set([...stated.keys(), ...found.keys()])) {
@@ -381,7 +385,7 @@ function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): strin
  * the window (`window.size` pages), so they usually exceed it slightly. A part may therefore be one page larger than
  * the window, which avoids an extra request for that small remainder.
  */
-function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
+function* partsOf(rows: readonly EncodedRow[], window: InFlightPageWindow) {
   let start = 0;
   let bytes = 0;
   for (const [at, row] of rows.entries()) {
@@ -394,15 +398,15 @@ function* partsOf(rows: readonly EncodedRow[], window: PageWindow) {
 }
 
 function encodeRows(rows: unknown, what: string): EncodedRow[] {
-  if (!Array.isArray(rows)) throw invalid(`the rows of ${what} must be a list, such as [{ key, value }, …]`);
+  if (!Array.isArray(rows)) throw invalidArgument(`the rows of ${what} must be a list, such as [{ key, value }, …]`);
   const keys = new Set<string>();
   return Array.from(rows, (row) => {
     const { key, value, version } = checkOptionsObject(row, `a row of ${what}`, ["key", "value", "version"]);
     const encoded = encodeRowKey(key, `a key of ${what}`);
     const place = `row ${JSON.stringify(key)} of ${what}`;
-    if (keys.size === keys.add(encoded).size) throw invalid(`${place} occurs twice`);
-    if (value === undefined) throw invalid(`${place} has no value`);
-    const bytes = encodeWith(value, place, EXACT);
+    if (keys.size === keys.add(encoded).size) throw invalidArgument(`${place} occurs twice`);
+    if (value === undefined) throw invalidArgument(`${place} has no value`);
+    const bytes = encodeWith(value, place, EXACT_ENCODING);
     if (bytes.length <= LIMITS.objectRowBytesMax) {
       return isGiven(version)
         ? [key as RowKey, bytes, checkWholeNumber(version, `the version of ${place}`)]

@@ -1,7 +1,7 @@
 /** What a reader of the change feed receives when it is several pages behind. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { FEED_PAGE } from "../../../nodehost/objects/admin/feed-page.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page.js";
 import { collection, defineObject } from "../../../nodehost/objects.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { TestObjects } from "../../../nodehost/testkit/test-objects.js";
@@ -9,7 +9,7 @@ import { Mirror } from "../../../test/kit/mirror.js";
 import { Shelf, shelfRecord } from "../../../test/kit/shelves.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import { parseBacklogRequest } from "../../objects/feed-backlog.js";
-import { ShardFeed, type SizedChangesPage } from "./shard-feed.js";
+import { ShardChangeLogReader, type SizedChangesPage } from "./shard-feed.js";
 
 const Doc = defineObject("doc", {
   initial: () => ({ text: "", views: 0 }),
@@ -37,8 +37,8 @@ async function open(count: number, chars: number) {
 }
 
 function restorePageLimits(t: TestContext): void {
-  const limits = { ...FEED_PAGE };
-  t.after(() => Object.assign(FEED_PAGE, limits));
+  const limits = { ...FEED_PAGE_LIMITS };
+  t.after(() => Object.assign(FEED_PAGE_LIMITS, limits));
 }
 
 for (const command of ["view", "append", "overwrite", "remind"] as const) {
@@ -76,7 +76,7 @@ test("a reader reaches exact marks although several pages of objects change befo
 test("objects that change constantly are delivered to a reader that never catches up", async (t) => {
   const { objects, after, editAll } = await open(12, 1);
   restorePageLimits(t);
-  Object.assign(FEED_PAGE, { objects: 3 });
+  Object.assign(FEED_PAGE_LIMITS, { objects: 3 });
   await editAll("view");
   const keys: string[] = [];
   for await (const { changes } of objects.changes({ after })) {
@@ -90,7 +90,7 @@ test("a reader may restart at any batch of a backlog, while the objects keep cha
   restorePageLimits(t);
   for (const seed of seedsOf(8, 300)) {
     const [random, objects, mirror] = [seededRandom(seed), new TestObjects([Shelf]), new Mirror(true)];
-    Object.assign(FEED_PAGE, { objects: 1 + random.int(4), keys: 5 + random.int(40) });
+    Object.assign(FEED_PAGE_LIMITS, { objects: 1 + random.int(4), keys: 5 + random.int(40) });
     const step = () => objects.object(Shelf, `${random.int(8)}`).step(random.int(1e6));
     let after = (await mirror.catchUp(objects.recordChanges())).at(-1);
     await objects.import([shelfRecord("0", 100)]);
@@ -121,7 +121,7 @@ test("a backlog stops growing at its bound, and is dropped when a host of 0.7 an
     page,
   ];
   const requests: string[] = [];
-  const feed = new ShardFeed(async ({ scanFrom, backlog }) => {
+  const feed = new ShardChangeLogReader(async ({ scanFrom, backlog }) => {
     requests.push(scanFrom !== undefined ? "scan" : backlog ? `backlog to ${backlog.end}` : "page");
     return answers.shift() ?? assert.fail("too many requests");
   });

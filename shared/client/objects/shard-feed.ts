@@ -37,7 +37,7 @@ export type ChangesPageFetcher = (
 ) => Promise<SizedChangesPage>;
 
 /** Reads one shard's change log, page by page, for one reader of the change feed. */
-export class ShardFeed {
+export class ShardChangeLogReader {
   readonly #request: ChangesPageFetcher;
   #unread: LogRange | undefined;
   #backlog: Backlog | undefined;

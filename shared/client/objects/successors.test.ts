@@ -4,18 +4,18 @@ import { setImmediate } from "node:timers/promises";
 import { all } from "../../../test/kit/data-model.js";
 import { generator } from "../../../test/kit/linearizability/generate.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { SLOTS, slotOf } from "../../codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
 import { findAcrossShards } from "../../objects/find.js";
-import { OPERATIONS } from "../../objects/operations.js";
+import { SHARD_OPERATIONS } from "../../objects/operations.js";
 import { encodeIndexValue } from "../../objects/order.js";
 import type { ObjectCall } from "../../objects/port.js";
 import { encodeValue } from "../../objects/value.js";
 import { RegistryTable } from "../../registry/index.js";
 import type { ShardRegistry } from "../index.js";
 import { SlotMap } from "../shards/slot-map.js";
-import { createShardFinders } from "./data-calls.js";
-import { writePage } from "./import-route.js";
+import { createFindPageReaders } from "./data-calls.js";
+import { writeImportPage } from "./import-route.js";
 import { readShardPages } from "./successors.js";
 
 const KEYS = Array.from({ length: 600 }, (_, i) => `key ${i}`).sort();
@@ -28,7 +28,7 @@ function splitError(outcome: "rejected" | "unknown" = "rejected"): OpError {
 /** A keyspace that begins with one shard. Its registry hears of each shard in a turn of its own. */
 class Keyspace {
   readonly map: SlotMap;
-  readonly ranges = new Map([[1, { firstSlot: 0, lastSlot: SLOTS - 1 }]]);
+  readonly ranges = new Map([[1, { firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 }]]);
   readonly #table = new RegistryTable();
   #told: Promise<unknown> = Promise.resolve();
   readonly #former = new Map<number, { firstSlot: number; lastSlot: number }>();
@@ -74,7 +74,7 @@ class Keyspace {
     if (this.ranges.has(shardId) && this.ranges.size < 8 && random() < 0.4) this.split(shardId);
     const range = this.ranges.get(shardId);
     if (range === undefined) throw splitError();
-    return KEYS.filter((key) => range.firstSlot <= slotOf(key) && slotOf(key) <= range.lastSlot);
+    return KEYS.filter((key) => range.firstSlot <= hashKeyToSlot(key) && hashKeyToSlot(key) <= range.lastSlot);
   }
 
   shards(): Promise<readonly number[]> {
@@ -85,7 +85,7 @@ class Keyspace {
 test("a list of shards never has a parent beside one of its children", async (t) => {
   const keyspace = new Keyspace(t);
   assert.deepEqual(await keyspace.shards(), [1]);
-  await keyspace.tell(3, { firstSlot: 100, lastSlot: SLOTS - 1 });
+  await keyspace.tell(3, { firstSlot: 100, lastSlot: KEYSPACE_SLOT_COUNT - 1 });
   await assert.rejects(keyspace.map.shards(AbortSignal.abort()), { code: "DL_ERR_SHARD_NOT_READY" });
   const waiting = [keyspace.shards(), keyspace.map.allWithin("main", HANG_MS), keyspace.successors(1, splitError())];
   await keyspace.tell(2, { firstSlot: 0, lastSlot: 99 });
@@ -95,7 +95,7 @@ test("a list of shards never has a parent beside one of its children", async (t)
 test("the children get their slots back after a host that lags has named their parent", async (t) => {
   const keyspace = new Keyspace(t);
   keyspace.split(1);
-  await keyspace.tell(1, { firstSlot: 0, lastSlot: SLOTS - 1 });
+  await keyspace.tell(1, { firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT - 1 });
   assert.deepEqual([await keyspace.shards(), keyspace.map.isRetired(1)], [[1], false]);
   const { version } = keyspace.map;
   await keyspace.tell(1);
@@ -128,21 +128,21 @@ test("a listing has each key once, wherever its shards are split", async (t) => 
 });
 
 test("find keeps its order, without gap or repeat, wherever its shards are split", async (t) => {
-  const rankOf = (key: string): number => slotOf(`${key}!`) % 40;
+  const rankOf = (key: string): number => hashKeyToSlot(`${key}!`) % 40;
   const placeOf = (key: string): string => encodeIndexValue(rankOf(key), "value") + key;
   const places = new Map(KEYS.map((key) => [key, placeOf(key)]));
   const inOrder = KEYS.toSorted((a, b) => (placeOf(a) < placeOf(b) ? -1 : 1));
   for (let seed = 1; seed <= SEEDS; seed++) {
     const [keyspace, random] = [new Keyspace(t), generator(seed)];
     const call = async ({ shardId, args }: ObjectCall) => {
-      const { from = "", to, reverse, limit } = OPERATIONS.find.parse(args);
+      const { from = "", to, reverse, limit } = SHARD_OPERATIONS.find.parse(args);
       const own = keyspace.keysOf(shardId, random).map((key) => places.get(key) ?? "");
       const within = own.filter((place) => place >= from && (to === undefined || place < to)).sort();
       const page = (reverse ? within.reverse() : within).slice(0, Math.min(limit, 1 + Math.floor(random() * 60)));
       const found = page.map((place) => ({ place }));
       return { value: encodeValue({ found, isLast: page.length === within.length }, "page"), index: 0 };
     };
-    const shards = createShardFinders(
+    const shards = createFindPageReaders(
       { call, watch: () => assert.fail() },
       await keyspace.shards(),
       keyspace.successors,
@@ -169,7 +169,7 @@ test("a page of an import is written and counted once, even if its answer is los
     const send = async ({ shardId, args }: ObjectCall) => {
       if (keyspace.ranges.has(shardId)) maySplit(shardId);
       const own = keyspace.keysOf(shardId);
-      const keys = OPERATIONS.import.parse(args).records.map(({ key }) => key);
+      const keys = SHARD_OPERATIONS.import.parse(args).records.map(({ key }) => key);
       const stored = answers.get(shardId);
       if (stored !== undefined && stored.join() !== keys.join()) throw new OpError("DL_ERR_CALL_ID_REUSED");
       if (stored === undefined) written.push(...keys.map((key) => (own.includes(key) ? key : "in the wrong shard")));
@@ -180,8 +180,11 @@ test("a page of an import is written and counted once, even if its answer is los
       throw splitError("unknown");
     };
     await keyspace.shards();
-    const shardOf = async (key: string) => keyspace.map.known(slotOf(key)) ?? 0;
-    const count = await writePage({ successors: keyspace.successors, shardOf }, send, 1, { records, replace: true });
+    const shardOf = async (key: string) => keyspace.map.known(hashKeyToSlot(key)) ?? 0;
+    const count = await writeImportPage({ successors: keyspace.successors, shardOf }, send, 1, {
+      records,
+      replace: true,
+    });
     assert.deepEqual([count, written.sort()], [40, KEYS.slice(0, 40)], `seed ${seed}`);
   }
   assert.ok(swallowed > SEEDS);

@@ -3,9 +3,9 @@
  * split shard rejects the request, and its successors, the child shards that now have its slots, take over. They
  * inherit its keys, rows and task ids, so a paging position in the parent is valid in each successor.
  */
-import { hasReason } from "../../errors.js";
+import { hasErrorReason } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
-import type { PageWindow } from "./page-window.js";
+import type { InFlightPageWindow } from "./page-window.js";
 
 /**
  * A function that takes the error of a request to a shard. If the shard was split, the function resolves to the shard's
@@ -18,8 +18,8 @@ export type SplitSuccessorFinder = (shardId: ShardId, error: unknown) => Promise
 export const NO_SUCCESSORS: SplitSuccessorFinder = (_, error) => Promise.reject(error);
 
 /** True if the error says that the shard rejected a request because the shard was split. */
-export function wasSplit(error: unknown): boolean {
-  return hasReason(error, "wasSplit");
+export function isShardSplitError(error: unknown): boolean {
+  return hasErrorReason(error, "wasSplit");
 }
 
 /**
@@ -39,7 +39,7 @@ export async function askEachShard<T>(
 }
 
 /** One page of a shard's results, and the position at which the next page starts. */
-export interface Paged<Page, Position> {
+export interface PageWithNextPosition<Page, Position> {
   readonly page: Page;
   /** Undefined after the last page. */
   readonly next: Position | undefined;
@@ -52,13 +52,13 @@ export interface Paged<Page, Position> {
 export async function* readShardPages<Page, Position>(
   successors: SplitSuccessorFinder,
   shardIds: readonly ShardId[],
-  read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
+  read: (shardId: ShardId, from: Position | undefined) => Promise<PageWithNextPosition<Page, Position>>,
   first?: Position,
 ): AsyncGenerator<Page> {
   for (const shardId of shardIds) {
     let from = first;
     do {
-      let paged: Paged<Page, Position>;
+      let paged: PageWithNextPosition<Page, Position>;
       try {
         paged = await read(shardId, from);
       } catch (error) {
@@ -72,7 +72,7 @@ export async function* readShardPages<Page, Position>(
 }
 
 /** The maximum number of shards that `readShardPagesWithPrefetch` reads concurrently. */
-export const PREFETCHED_SHARDS = 4;
+export const PREFETCHED_SHARDS_MAX = 4;
 /**
  * The maximum number of answers that are prefetched for each shard. Even a small shard needs two, because the last
  * answer of most shards is empty, and only shows that there are no more pages.
@@ -87,15 +87,15 @@ const ANSWERS_AHEAD = 2;
 export async function* readShardPagesWithPrefetch<Page, Position>(
   successors: SplitSuccessorFinder,
   shardIds: readonly ShardId[],
-  read: (shardId: ShardId, from: Position | undefined) => Promise<Paged<Page, Position>>,
-  window: PageWindow,
+  read: (shardId: ShardId, from: Position | undefined) => Promise<PageWithNextPosition<Page, Position>>,
+  window: InFlightPageWindow,
 ): AsyncGenerator<Page> {
   const shards = shardIds.map((shardId) => ({
     pages: readShardPages(successors, [shardId], read),
     asked: [] as Promise<IteratorResult<Page>>[],
   }));
   while (shards.length > 0) {
-    for (const { pages, asked } of shards.slice(0, Math.min(PREFETCHED_SHARDS, window.size))) {
+    for (const { pages, asked } of shards.slice(0, Math.min(PREFETCHED_SHARDS_MAX, window.size))) {
       // These calls of `next` do not run concurrently: a generator queues them, so each shard has only one request in
       // flight.
       while (asked.length < Math.min(ANSWERS_AHEAD, window.size)) asked.push(pages.next());

@@ -2,10 +2,10 @@
  * Exports and imports the timers of objects. If an object has many timers, most of them are in separate records, which
  * come before the object's record.
  */
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { checkOptionsObject, checkWholeNumber } from "../../objects/collection.js";
-import { TIME_MAX_MS } from "../../objects/define.js";
+import { DATE_MAX_MS } from "../../objects/define.js";
 import {
   type CallShardOperation,
   type EncodedRecord,
@@ -20,7 +20,7 @@ import { describeWithoutContent } from "../../objects/order.js";
 import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./fingerprints.js";
-import { countMismatchError, isGiven, nameOf, orphanedRecordsError } from "./record-kinds.js";
+import { countMismatchError, formatObjectName, isGiven, orphanedRecordsError } from "./record-kinds.js";
 
 const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
 
@@ -28,7 +28,7 @@ const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
  * Decodes an object's timers into the fields `timers` and `expireAt` of an export record or an inspection. The timer
  * with an empty name is the object's expiry.
  */
-export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
+export function decodeTimerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
   const expiry = encoded.find(({ name }) => name === "");
   const timers = encoded
     .filter((timer) => timer !== expiry)
@@ -37,14 +37,14 @@ export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectR
 }
 
 /** Yields separate export records for those timers that did not fit into their object's record. */
-export async function* timerRecords(
+export async function* exportTimerRecords(
   operate: CallShardOperation,
   shardId: ShardId,
   { type, key, timers = [], hasMoreTimers }: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
   for (let page: TimerPage = { timers, hasMore: hasMoreTimers === true }; page.hasMore; ) {
     page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name, withStamps: true });
-    if (page.timers.length > 0) yield { type, key, ...timerFields(page.timers) };
+    if (page.timers.length > 0) yield { type, key, ...decodeTimerFields(page.timers) };
   }
 }
 
@@ -75,10 +75,10 @@ export class TimerImport {
   }
 
   addPart(record: ObjectRecord, place: string): void {
-    const what = nameOf(record);
+    const what = formatObjectName(record);
     const { version, wakeAt, expireAt, collections, separateRows, separateTimers } = record;
     if ([version, wakeAt, expireAt, collections, separateRows, separateTimers].some(isGiven)) {
-      throw invalid(`${what} has no state`);
+      throw invalidArgument(`${what} has no state`);
     }
     const ahead = this.#ahead.get(what) ?? { place, timers: [] };
     for (const timer of encodeTimers(record)) ahead.timers.push(timer);
@@ -90,7 +90,7 @@ export class TimerImport {
     if (this.#ahead.size === 0 && !isGiven(record.timers ?? record.separateTimers ?? record.expireAt)) {
       return { pages: [], checksum: 0, hasSeparate: false };
     }
-    const what = nameOf(record);
+    const what = formatObjectName(record);
     const separate = this.#ahead.get(what)?.timers ?? [];
     const stated = checkWholeNumber(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
     if (stated !== separate.length)
@@ -102,7 +102,8 @@ export class TimerImport {
     const pages: EncodedTimer[][] = [];
     let bytes = Number.POSITIVE_INFINITY;
     for (const timer of timers) {
-      if (names.size === names.add(timer.name).size) throw invalid(`timer "${timer.name}" of ${what} occurs twice`);
+      if (names.size === names.add(timer.name).size)
+        throw invalidArgument(`timer "${timer.name}" of ${what} occurs twice`);
       // Have the shard check one timer of each kind now, so that an unacceptable timer is found before its object is
       // written.
       const kind = `${shardId} ${record.type} ${holdsDate(timer.args)} ${timer.version} ${timer.command}`;
@@ -135,10 +136,10 @@ export class TimerImport {
  * field counts as missing, because databases return null for a missing value.
  */
 function encodeTimers(record: ObjectRecord): EncodedTimer[] {
-  const what = nameOf(record);
+  const what = formatObjectName(record);
   const timers = record.timers ?? [];
   if (!Array.isArray(timers))
-    throw invalid(`the timers of ${what} must be a list, such as [{ name, time, command, args }]`);
+    throw invalidArgument(`the timers of ${what} must be a list, such as [{ name, time, command, args }]`);
   const encoded = timers.map((timer) => encodeTimer(timer, `a timer of ${what}`));
   if ((record.expireAt ?? null) === null) return encoded;
   return [
@@ -152,14 +153,15 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
   const args = given ?? [];
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name !== "string" || name === "" || name.length > charsMax || !name.isWellFormed()) {
-    throw invalid(
+    throw invalidArgument(
       `the name of ${what} is ${describeWithoutContent(name)}, expected a string of 1 to ${charsMax} characters`,
     );
   }
-  if (typeof command !== "string" || !Array.isArray(args)) throw invalid(`${what} needs a command, and a list as args`);
+  if (typeof command !== "string" || !Array.isArray(args))
+    throw invalidArgument(`${what} needs a command, and a list as args`);
   const bytes = encodeValue(args, `the arguments of ${what}`);
   if (bytes.length > LIMITS.objectCallBytesMax) {
-    throw invalid(`the arguments of ${what} have ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
+    throw invalidArgument(`the arguments of ${what} have ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
   }
   return {
     name,
@@ -182,17 +184,19 @@ export function checkVersionAndSeed(
   const provenance: { version?: number; seed?: string } = {};
   if (typeof version === "number" && Number.isSafeInteger(version) && version >= 1) provenance.version = version;
   else if (isGiven(version))
-    throw invalid(`the version of ${what} is ${describeWithoutContent(version)}, expected a whole number from 1`);
+    throw invalidArgument(
+      `the version of ${what} is ${describeWithoutContent(version)}, expected a whole number from 1`,
+    );
   if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed())
     provenance.seed = seed;
   else if (isGiven(seed))
-    throw invalid(
+    throw invalidArgument(
       `the seed of ${what} is ${describeWithoutContent(seed)}, expected the string that the export wrote, or none`,
     );
   return provenance;
 }
 
 function timeOf(time: unknown, what: string): number {
-  if (typeof time === "number" && time <= TIME_MAX_MS) return Math.max(0, Math.ceil(time));
-  throw invalid(`${what} is ${describeWithoutContent(time)}, expected a number of milliseconds since 1970`);
+  if (typeof time === "number" && time <= DATE_MAX_MS) return Math.max(0, Math.ceil(time));
+  throw invalidArgument(`${what} is ${describeWithoutContent(time)}, expected a number of milliseconds since 1970`);
 }

@@ -1,10 +1,10 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
-import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { copyError, errorDetailOf, isOpError, OpError } from "../../errors.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { emitProcessWarning } from "../../objects/call-warnings.js";
-import { TIME_MAX_MS } from "../../objects/define.js";
+import { DATE_MAX_MS } from "../../objects/define.js";
 import type { ImportMode, ImportPageResult } from "../../objects/imports.js";
 import {
   type CallShardOperation,
@@ -18,18 +18,24 @@ import {
 } from "../../objects/operations.js";
 import { describeWithoutContent } from "../../objects/order.js";
 import { checkRevision, hasIfRevision } from "../../objects/revision.js";
-import { checkStateRoot, EXACT, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
+import { checkStateRoot, EXACT_ENCODING, encodeValue, encodeWith, isSurelyPortable } from "../../objects/value.js";
 import { levelNeededMessage } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
-import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { checksumOf, ImportDuplicateDetector } from "./fingerprints.js";
 import { type ImportKeyspaceAccess, ImportTimerSuspension, type ObjectName } from "./import-hold.js";
 import { ImportReport } from "./import-report.js";
-import { PageWindow } from "./page-window.js";
-import { ignoredFields, kindOf, nameOf, type RecordWarningHandler, withRecordLocation } from "./record-kinds.js";
+import { InFlightPageWindow } from "./page-window.js";
+import {
+  classifyImportRecord,
+  formatObjectName,
+  ignoredFieldWarnings,
+  type RecordWarningHandler,
+  withRecordLocation,
+} from "./record-kinds.js";
 import { findDataLossWarnings, type ReplacingRecord } from "./replaced-rows.js";
 import { exportObjectRecords, RowImport } from "./row-transfer.js";
-import { NO_SUCCESSORS, PREFETCHED_SHARDS, readShardPagesWithPrefetch } from "./successors.js";
+import { NO_SUCCESSORS, PREFETCHED_SHARDS_MAX, readShardPagesWithPrefetch } from "./successors.js";
 import { checkVersionAndSeed, TimerImport } from "./timer-transfer.js";
 
 export type { CallShardOperation };
@@ -102,7 +108,7 @@ export async function* exportShards(
 ): AsyncGenerator<ObjectRecord> {
   const typesOf = async (shardId: ShardId): Promise<string[]> =>
     only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects).sort() : [only];
-  const window = new PageWindow();
+  const window = new InFlightPageWindow();
   const readRecords = recordReader(operate, window);
   const read = async (shardId: ShardId, from: ExportPosition | undefined) => {
     const { types, after } = from ?? { types: await typesOf(shardId) };
@@ -137,9 +143,9 @@ export function withRevisions(operate: CallShardOperation): CallShardOperation {
  * `byBytes` is needed because pages of small objects may arrive fast even on a network that could not transfer the same
  * number of pages of large objects.
  */
-function recordReader(operate: CallShardOperation, window: PageWindow) {
-  const byBytes = new PageWindow();
-  const freeIn = ({ free }: PageWindow, least: number): number =>
+function recordReader(operate: CallShardOperation, window: InFlightPageWindow) {
+  const byBytes = new InFlightPageWindow();
+  const freeIn = ({ free }: InFlightPageWindow, least: number): number =>
     Math.max(least, Math.min(free, EXPORT_PAGE_SCALE_MAX));
   const weightOf = (records: readonly EncodedRecord[]): number =>
     records.reduce((sum, record) => sum + record.state.length + sizeOfRowsAndTimers(record), 0) /
@@ -148,10 +154,10 @@ function recordReader(operate: CallShardOperation, window: PageWindow) {
   const pagesIn = (records: readonly EncodedRecord[]): number => {
     heaviest = Math.max(heaviest, weightOf(records.slice(0, 1)));
     // An answer has at least one object, however large. `heaviest` is the size, in pages, of the largest first object
-    // of any answer so far. Unless the byte window fits `PREFETCHED_SHARDS` such objects, count the answer as only a
-    // fraction of a page. That keeps the record window small, so that the shards are read one by one.
-    return byBytes.size < PREFETCHED_SHARDS * heaviest
-      ? 1 / PREFETCHED_SHARDS
+    // of any answer so far. Unless the byte window fits `PREFETCHED_SHARDS_MAX` such objects, count the answer as only
+    // a fraction of a page. That keeps the record window small, so that the shards are read one by one.
+    return byBytes.size < PREFETCHED_SHARDS_MAX * heaviest
+      ? 1 / PREFETCHED_SHARDS_MAX
       : Math.max(1, records.length / EXPORT_PAGE_LIMITS.records);
   };
   return (shardId: ShardId, type: string, after: string | undefined) => {
@@ -203,12 +209,12 @@ export async function importRecords(
 ): Promise<ImportCounts> {
   const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = emitProcessWarning } = options;
   if (typeof onWarning !== "function")
-    throw invalid(`onWarning of import is ${describeWithoutContent(onWarning)}, expected a function`);
+    throw invalidArgument(`onWarning of import is ${describeWithoutContent(onWarning)}, expected a function`);
   const { keepWork = false, onSkipped } = options;
   if (typeof keepWork !== "boolean")
-    throw invalid(`keepWork of import is ${describeWithoutContent(keepWork)}, expected true or false`);
+    throw invalidArgument(`keepWork of import is ${describeWithoutContent(keepWork)}, expected true or false`);
   if (onSkipped !== undefined && typeof onSkipped !== "function") {
-    throw invalid(`onSkipped of import is ${describeWithoutContent(onSkipped)}, expected a function`);
+    throw invalidArgument(`onSkipped of import is ${describeWithoutContent(onSkipped)}, expected a function`);
   }
   const parts = {
     ...shards,
@@ -266,7 +272,7 @@ class Pass {
   readonly #rows: RowImport;
   readonly #timers: TimerImport;
   readonly #pages = new Map<ShardId, Page>();
-  readonly #objects = new Fingerprints();
+  readonly #objects = new ImportDuplicateDetector();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
   readonly #statuses = new Map<ShardId, ObjectShardStatus>();
@@ -295,10 +301,10 @@ class Pass {
    * The objects whose record has `ifRevision`, and so is a conditional correction of an existing object. The import
    * does not release their timers.
    */
-  readonly #corrected = new Fingerprints();
+  readonly #corrected = new ImportDuplicateDetector();
   /** True once an object without `ifRevision` has had a timer, an alarm or an expiry. */
   #hasTimers = false;
-  readonly #window = new PageWindow();
+  readonly #window = new InFlightPageWindow();
   /** For each shard, the promise of the page write that is in flight. These promises never reject. */
   readonly #writing = new Map<ShardId, Promise<void>>();
   #sent = 0;
@@ -367,7 +373,7 @@ class Pass {
     this.#hold ??= new ImportTimerSuspension(keyspace, operate, shardId, { key: record.key, checksum: this.#checksum });
     if (begins) await this.#hold.begin(writes);
     this.#hasTimers ||= hasTimers;
-    if (isCorrection) this.#corrected.add(nameOf(record), [0, 0]);
+    if (isCorrection) this.#corrected.add(formatObjectName(record), [0, 0]);
     else this.#shardIds.add(shardId);
     if (keepWork && replace && !isCorrection)
       this.#warn(place, "only a record with ifRevision keeps its unfinished work");
@@ -381,7 +387,7 @@ class Pass {
   async #release(): Promise<void> {
     if (!this.#parts.writes || this.#hold?.isSupported !== true) return;
     const isOwn = (object: ObjectName): boolean =>
-      this.#objects.has(nameOf(object)) && !this.#corrected.has(nameOf(object));
+      this.#objects.has(formatObjectName(object)) && !this.#corrected.has(formatObjectName(object));
     const wasWritten = this.#hold.isWritten;
     const others = await this.#hold.release([...this.#shardIds], isOwn, this.#checksum);
     if (wasWritten) this.#parts.onResultWarning(ONLY_RELEASED);
@@ -404,14 +410,14 @@ class Pass {
    * which are kept until the record of their object is read.
    */
   async #read(given: ObjectRecord, place: string): Promise<Entry | undefined> {
-    const kind = kindOf(given);
+    const kind = classifyImportRecord(given);
     const shardId = await this.#parts.shardOf(given.key);
     let entry: Entry | undefined;
     if (kind === "rows") await this.#rows.addPart(shardId, given, place);
     else if (kind === "timers") this.#timers.addPart(given, place);
     else entry = await this.#entryOf(shardId, given, place);
     if (entry !== undefined) await this.#prepareHold(entry);
-    for (const text of ignoredFields(given, kind)) this.#warn(place, text);
+    for (const text of ignoredFieldWarnings(given, kind)) this.#warn(place, text);
     if (kind === "object" && typeof given.expireAt === "number" && given.expireAt <= (this.#parts.time?.() ?? 0))
       this.#warn(
         place,
@@ -431,7 +437,7 @@ class Pass {
     const checksum = checksumOf(exact, `${version} ${wakeAt}`);
     const parts =
       (checksumOf(`${rows.checksum} ${timers.checksum}`) & ~1) | Number(rows.hasSeparate || timers.hasSeparate);
-    this.#checkRepeat(nameOf(own), place, checksum, parts);
+    this.#checkRepeat(formatObjectName(own), place, checksum, parts);
     this.#total += 1;
     this.#checksum = (this.#checksum + checksumOf(type, key, `${checksum} ${parts}`)) >>> 0;
     const { collections, covered } = rows;
@@ -454,7 +460,7 @@ class Pass {
     const [earlier = checksum, earlierParts = parts] = this.#objects.add(what, [checksum, parts]) ?? [];
     const hasOtherParts = parts >> 1 !== earlierParts >> 1;
     if (hasOtherParts && ((parts | earlierParts) & 1) === 1) {
-      throw invalid(`${what} occurs twice, with different rows or timers before it, expected each object once`);
+      throw invalidArgument(`${what} occurs twice, with different rows or timers before it, expected each object once`);
     }
     if (hasOtherParts || earlier !== checksum)
       this.#warn(place, `${what} occurs twice with different content, and only one is kept`);
@@ -643,7 +649,7 @@ class Pass {
     const unsure = pages.length > 0 ? `, and perhaps ${pages.join(" and ")}` : "";
     const count = imported === 0 && unsure === "" ? "nothing was" : `${imported} objects were`;
     return copyError(error, {
-      detail: `${detailOf(error)}; ${count} imported${unsure}${mayHold ? `; ${HELD_BACK}` : ""}`,
+      detail: `${errorDetailOf(error)}; ${count} imported${unsure}${mayHold ? `; ${HELD_BACK}` : ""}`,
       cause: error,
     });
   }
@@ -655,9 +661,9 @@ class Pass {
  */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null, ifRevision } = Object(given);
-  const what = nameOf(given);
+  const what = formatObjectName(given);
   const stateName = `the state of ${what}`;
-  const exact = encodeWith(checkStateRoot(value, stateName), stateName, EXACT);
+  const exact = encodeWith(checkStateRoot(value, stateName), stateName, EXACT_ENCODING);
   const state = isSurelyPortable(exact) ? exact : encodeValue(value, stateName);
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
@@ -665,9 +671,9 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
       `${what} has ${state.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
     );
   }
-  if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} must be a number`);
-  if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
-    throw invalid(
+  if (version !== null && typeof version !== "number") throw invalidArgument(`the version of ${what} must be a number`);
+  if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= DATE_MAX_MS)) {
+    throw invalidArgument(
       `wakeAt of ${what} is ${describeWithoutContent(wakeAt)}, expected a number of milliseconds since 1970`,
     );
   }

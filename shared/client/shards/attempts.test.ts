@@ -11,7 +11,7 @@ import type { HostClient } from "../hosts/host-client.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { type ClientHostState, RetryingCall } from "./attempts.js";
 import { OverloadedShards } from "./overloaded-shards.js";
-import { QuickMethods } from "./quick-methods.js";
+import { QuickMethodTracker } from "./quick-methods.js";
 import { RetryScheduler } from "./retries.js";
 import { SilentHosts } from "./silent-hosts.js";
 
@@ -26,7 +26,7 @@ const HOSTS: ClientHostState = {
   onAnswer() {},
   onUnreachable() {},
   forget() {},
-  quickMethods: new QuickMethods(),
+  quickMethods: new QuickMethodTracker(),
   overloaded: new OverloadedShards(),
   retries: new RetryScheduler(REAL_CLIENT_ENV),
 };

@@ -9,7 +9,7 @@
 
 import { backoffMs } from "../../backoff.js";
 import type { ClientEnv } from "../../env/plain-env.js";
-import { hasReason, isOpError, OpError } from "../../errors.js";
+import { hasErrorReason, isOpError, OpError } from "../../errors.js";
 import { EMPTY_LIST } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError, OldHostError, SilenceError } from "../hosts/call-stream.js";
@@ -18,9 +18,9 @@ import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-ranking.js";
 import { type RepeatableCall, type Settler, settleWith } from "../hosts/open-calls.js";
 import { isErrorFromReplica } from "../hosts/retry.js";
-import { GRACE_MS, HEALTHY_RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
+import { ANSWER_GRACE_MS, HEALTHY_RESPONSE_MS, retryPauseMs } from "../hosts/timing.js";
 import type { OverloadedShards } from "./overloaded-shards.js";
-import type { MethodName, QuickMethods } from "./quick-methods.js";
+import type { MethodName, QuickMethodTracker } from "./quick-methods.js";
 import type { RetryScheduler } from "./retries.js";
 
 /**
@@ -107,7 +107,7 @@ export interface ClientHostState {
    */
   forget(shardId: ShardId): void;
   readonly retries: RetryScheduler;
-  readonly quickMethods: QuickMethods;
+  readonly quickMethods: QuickMethodTracker;
   readonly overloaded: OverloadedShards;
 }
 
@@ -250,7 +250,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   }
 
   #reject(error: unknown): void {
-    if (this.#wasOverloaded && (this.#overload !== undefined || this.#leftMs() <= GRACE_MS))
+    if (this.#wasOverloaded && (this.#overload !== undefined || this.#leftMs() <= ANSWER_GRACE_MS))
       this.#hosts.overloaded.onFailure(this.#shardId, this.#timeoutMs, this.#hosts.env.now());
     this.#takeCaller()?.reject(this.#attempt.explain?.(error) ?? error);
   }
@@ -381,7 +381,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
     this.#attempt.onError?.(address, error);
     // The timeout of a very short attempt does not count against the host. Otherwise the client could start to avoid a
     // healthy leader, and would send the next calls to followers, which reject them.
-    const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= GRACE_MS;
+    const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= ANSWER_GRACE_MS;
     this.#isSuspect ||= this.#wasHeld;
     // The timeout of a proposal under overload does not count against the host. Sending proposals through another host
     // would only bypass the leader's queue, and they would end up in the same log.
@@ -409,10 +409,10 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
       // replicas can serve. The attempt policy of such a read sets `share`. Object calls do not set it.
       if (this.#attempt.share === undefined) return false;
       this.#overload = error;
-    } else if (hasReason(error, "overloaded")) this.#onOverloaded(error);
+    } else if (hasErrorReason(error, "overloaded")) this.#onOverloaded(error);
     if (this.#last === undefined || !isMoreInformative(this.#last, error)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED" || error instanceof OldHostError;
-    if (hasReason(error, "tooNew")) this.#tooNew = error;
+    if (hasErrorReason(error, "tooNew")) this.#tooNew = error;
     else this.#mayBeServed ||= isErrorFromReplica(error);
     this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
     return true;
@@ -453,9 +453,9 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
   #endIfOver(leftMs: number): boolean {
     if (this.#caller === undefined || this.#endIfMoved()) return true;
     if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
-    else if (this.#hosts.isClosed()) this.#reject(closedError());
-    else if (leftMs <= 0 && leftMs > -GRACE_MS && this.#attempt.awaitsLateAnswers?.() === true)
-      this.#hosts.env.timers.after(GRACE_MS + leftMs, () => this.#endIfOver(-GRACE_MS));
+    else if (this.#hosts.isClosed()) this.#reject(clientClosedError());
+    else if (leftMs <= 0 && leftMs > -ANSWER_GRACE_MS && this.#attempt.awaitsLateAnswers?.() === true)
+      this.#hosts.env.timers.after(ANSWER_GRACE_MS + leftMs, () => this.#endIfOver(-ANSWER_GRACE_MS));
     else if (leftMs <= 0) {
       this.#reject(
         this.#last ?? new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
@@ -477,7 +477,7 @@ export class RetryingCall<T> implements Settler<T>, RepeatableCall {
 
 const REJECTED = { outcome: "rejected" } as const;
 
-export function closedError(): OpError {
+export function clientClosedError(): OpError {
   return new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED);
 }
 
@@ -495,7 +495,7 @@ function isUnreached(error: unknown): boolean {
 /** True if the caller learns more from the earlier of two errors. */
 function isMoreInformative(earlier: OpError, later: OpError): boolean {
   // While a leader is overloaded or its disk is full, its followers can only say that they do not lead.
-  const isLeaderFull = earlier.code === "DL_ERR_DISK_FULL" || hasReason(earlier, "overloaded");
+  const isLeaderFull = earlier.code === "DL_ERR_DISK_FULL" || hasErrorReason(earlier, "overloaded");
   if (isLeaderFull && later.code === "DL_ERR_NOT_LEADER") return true;
   // A replica of the shard knows more than a host without one.
   return isErrorFromReplica(earlier) && !isErrorFromReplica(later);

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { kvPut } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
@@ -14,7 +14,7 @@ import { type ReadFrom, ShardClient, ShardRegistry } from "../index.js";
 
 /** On a busy machine elections may take long. */
 const LONG_TIMEOUT = { timeoutMs: 60_000 };
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("key") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("key") });
 
 async function openRegistry(t: TestContext, addresses: readonly string[]): Promise<ShardRegistry> {
   const registry = await ShardRegistry.open(addresses, {}, LONG_TIMEOUT);

@@ -2,21 +2,26 @@
  * The retry policy of a ShardClient for object calls. It also retries after unknown outcomes, because a command with an
  * id is applied once. This is a class so that a call that succeeds on the first host allocates no closures.
  */
-import { hasReason, isOpError, type OpError } from "../../errors.js";
-import { BROWSER_TYPE_PREFIX, isOperationCall, type ObjectCall, OPERATION_TYPE } from "../../objects/port.js";
+import { hasErrorReason, isOpError, type OpError } from "../../errors.js";
+import {
+  BROWSER_TYPE_PREFIX,
+  isShardOperationCall,
+  type ObjectCall,
+  SHARD_OPERATION_TYPE,
+} from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import { type AttemptOptions, PARENT_CALL } from "../hosts/host-link.js";
 import type { KnownLeader, ObjectReply, RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { SILENCE_MS } from "../hosts/timing.js";
+import { HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import type { AttemptPolicy } from "./attempts.js";
 import type { MethodName } from "./quick-methods.js";
 import { SilentHosts } from "./silent-hosts.js";
 
 /** Lets an object call find the current shard of its key, and tell the client which replica leads that shard. */
-export interface ObjectShards {
+export interface ObjectShardLocator {
   /** Returns the current shard of a key, in the keyspace that `shardId` belonged to. */
   locate(shardId: ShardId, key: string): ShardId;
   learnLeader(shardId: ShardId, leader: KnownLeader | undefined): void;
@@ -24,8 +29,8 @@ export interface ObjectShards {
 
 /** The retry policy of one object call. It keeps its state across all attempts of that call. */
 export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
-  readonly limitMs = SILENCE_MS;
-  readonly #shards: ObjectShards;
+  readonly limitMs = HOST_SILENCE_TIMEOUT_MS;
+  readonly #shards: ObjectShardLocator;
   readonly #signal: AbortSignal | undefined;
   #call: ObjectCall;
   /** The hosts that stopped responding during this call. It is created only when an attempt fails. */
@@ -33,7 +38,7 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   /** The error from a host that lacks the type or method because a rolling deployment has not reached that host. */
   #deploying: unknown;
 
-  constructor(shards: ObjectShards, call: ObjectCall, signal: AbortSignal | undefined) {
+  constructor(shards: ObjectShardLocator, call: ObjectCall, signal: AbortSignal | undefined) {
     this.#shards = shards;
     this.#call = call;
     this.#signal = signal;
@@ -56,7 +61,7 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
   locate(): ShardId {
     const call = this.#call;
     // An administrative operation addresses a shard, so it does not follow a key.
-    if (isOperationCall(call) || call.type === BROWSER_TYPE_PREFIX + OPERATION_TYPE) return call.shardId;
+    if (isShardOperationCall(call) || call.type === BROWSER_TYPE_PREFIX + SHARD_OPERATION_TYPE) return call.shardId;
     const shardId = this.#shards.locate(call.shardId, call.key);
     if (shardId !== call.shardId) this.#call = { ...call, shardId };
     return shardId;
@@ -71,7 +76,7 @@ export class ObjectAttemptPolicy implements AttemptPolicy<ObjectReply> {
     if (error instanceof BacklogError) return;
     this.#silent ??= new SilentHosts();
     this.#silent.note(address, error);
-    if (hasReason(error, "deploying")) this.#deploying = error;
+    if (hasErrorReason(error, "deploying")) this.#deploying = error;
   }
 
   explain(error: unknown): unknown {

@@ -6,7 +6,7 @@
  * would then keep growing, although the hosts are idle.
  */
 import type { ClientEnv } from "../../env/plain-env.js";
-import { POLL_MS } from "../hosts/timing.js";
+import { OPEN_CALL_POLL_MS } from "../hosts/timing.js";
 
 /** The maximum number of retries that start in one event loop iteration. Starting them takes a few milliseconds. */
 const TURN_RETRIES = 128;
@@ -39,7 +39,7 @@ export class RetryScheduler {
 
   readonly #run = (): void => {
     const nowMs = this.#env.now();
-    if (nowMs - this.#sweptMs >= POLL_MS) {
+    if (nowMs - this.#sweptMs >= OPEN_CALL_POLL_MS) {
       this.#sweptMs = nowMs;
       for (const { endMs, begin } of this.#due) if (endMs <= nowMs) begin();
       this.#due = this.#due.filter(({ endMs }) => endMs > nowMs);

@@ -12,8 +12,14 @@ import { copyError, isOpError, OpError } from "../../errors.js";
 import type { ShardId, TimeMs } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import { GRACE_MS } from "../hosts/timing.js";
-import { isSessionGone, mayRetryInSession, nextSeries, proposeInSeries, type SessionCalls } from "./shard-session.js";
+import { ANSWER_GRACE_MS } from "../hosts/timing.js";
+import {
+  isSessionGone,
+  mayRetryInSession,
+  nextSessionState,
+  proposeInSeries,
+  type SessionCalls,
+} from "./shard-session.js";
 
 /**
  * The maximum number of sessions of one client on one shard. With this limit, 128 clients fit into the 4,096 sessions
@@ -68,14 +74,14 @@ export class SessionPool {
         seat.session = session;
         try {
           const answer = await proposeInSeries(this.#calls, { session, command }, this.#limit(endMs, signal), false);
-          seat.session = nextSeries(session);
+          seat.session = nextSessionState(session);
           return answer;
         } catch (error) {
           const isRejected = isOpError(error) && error.outcome === "rejected";
           // The next command must not reuse a series id that may have been applied, or it would get this command's
           // result.
           if (isSessionGone(error)) seat.session = undefined;
-          else if (!isRejected) seat.session = nextSeries(session);
+          else if (!isRejected) seat.session = nextSessionState(session);
           if (isNew || !isRejected || !isSessionGone(error)) throw error;
         }
       }
@@ -108,7 +114,7 @@ export class SessionPool {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     // Stop waiting shortly before the timeout. Under overload, a proposal that is sent in its last moments would only
     // end with an unknown outcome.
-    const waitMs = timeoutMs - Math.min(GRACE_MS, timeoutMs / 2);
+    const waitMs = timeoutMs - Math.min(ANSWER_GRACE_MS, timeoutMs / 2);
     return new Promise((resolve, reject) => {
       const leave = (): void => {
         this.#waiters.delete(waiter);

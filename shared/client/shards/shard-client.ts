@@ -11,7 +11,7 @@
 
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
+import { CALL_OPTION_NAMES, IgnoredOptionWarner } from "../../access/option-check.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { type BytesInput, copyInputBytes, inputBytes } from "../../input/input-bytes.js";
@@ -20,27 +20,27 @@ import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { SessionState } from "../../types/session.js";
 import type { WatchedValue } from "../../types/watched-value.js";
-import { DEPLOYMENT_KEY } from "../../wire/index.js";
-import { Connection } from "../hosts/connection.js";
+import { DEPLOYMENT_METADATA_KEY } from "../../wire/index.js";
+import { MonitoredHostConnection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
-import { type AttemptOptions, HostLink, PARENT_CALL } from "../hosts/host-link.js";
+import { type AttemptOptions, HostCallSender, PARENT_CALL } from "../hosts/host-link.js";
 import { HostRanking, type ReadFrom } from "../hosts/host-ranking.js";
 import type { RepeatableCall, Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { DEFAULT_TIMEOUT_MS, SILENCE_MS } from "../hosts/timing.js";
+import { DEFAULT_TIMEOUT_MS, HOST_SILENCE_TIMEOUT_MS } from "../hosts/timing.js";
 import {
   type AttemptPolicy,
   type ClientHostState,
-  closedError,
+  clientClosedError,
   deploymentChangedError,
   RetryingCall,
 } from "./attempts.js";
-import { ObjectAttemptPolicy, type ObjectShards } from "./object-attempt.js";
+import { ObjectAttemptPolicy, type ObjectShardLocator } from "./object-attempt.js";
 import { OverloadedShards } from "./overloaded-shards.js";
-import { type MethodName, QuickMethods } from "./quick-methods.js";
+import { type MethodName, QuickMethodTracker } from "./quick-methods.js";
 import type { ShardReadOptions } from "./read-options.js";
 import { RetryScheduler } from "./retries.js";
-import { Keyspaces, type ShardKeyspace } from "./shard-keyspace.js";
+import { OpenedKeyspaces, type ShardKeyspace } from "./shard-keyspace.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { mayRetryInSession, type SessionCalls, ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
@@ -52,7 +52,7 @@ import { type OpenWatch, watchShard } from "./shard-watch.js";
 export type Route = (shardId: ShardId) => Promise<readonly string[]>;
 
 const CLOSE_SESSIONS_MS = 2_000;
-const WATCH_OPTIONS = { ...CALL_OPTIONS, from: true } as const;
+const WATCH_OPTIONS = { ...CALL_OPTION_NAMES, from: true } as const;
 const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
 
 /**
@@ -86,9 +86,9 @@ export class ShardClient {
   readonly #unfollow: (() => void) | undefined;
   #ranking: HostRanking;
   #epoch = 0;
-  readonly #check = new OptionCheck("ShardClient");
+  readonly #check = new IgnoredOptionWarner("ShardClient");
   readonly #hosts: ClientHostState;
-  readonly #objectShards: ObjectShards = {
+  readonly #objectShards: ObjectShardLocator = {
     locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
     learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
   };
@@ -96,7 +96,7 @@ export class ShardClient {
   readonly #known = new Map<ShardId, readonly HostClient[]>();
   #knownAt = -1;
   #isClosed = false;
-  #keyspaces: Keyspaces | undefined;
+  #keyspaces: OpenedKeyspaces | undefined;
   /**
    * Returns the current shard of a key, in the keyspace that `shardId` belonged to. Set by object clients. @internal
    */
@@ -223,7 +223,7 @@ export class ShardClient {
         again: canRetryRead,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
-        firstMs: SILENCE_MS,
+        firstMs: HOST_SILENCE_TIMEOUT_MS,
       });
     };
     return watchShard({ env: this.#hosts.env, open, again: canRetryRead }, options?.signal);
@@ -241,12 +241,12 @@ export class ShardClient {
    */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ShardKeyspace> {
     const registry = this.#route;
-    if (this.#isClosed) throw closedError();
+    if (this.#isClosed) throw clientClosedError();
     if (!isRegistry(registry)) {
       throw new OpError("DL_ERR_INVALID_OPERATION", "only a ShardClient on a ShardRegistry can find a keyspace");
     }
     const sessionCalls = (shardId: ShardId): SessionCalls => this.#sessionCalls(shardId);
-    this.#keyspaces ??= new Keyspaces({ client: this, registry, env: this.#hosts.env, sessionCalls });
+    this.#keyspaces ??= new OpenedKeyspaces({ client: this, registry, env: this.#hosts.env, sessionCalls });
     return await this.#keyspaces.open(name, options);
   }
 
@@ -254,8 +254,8 @@ export class ShardClient {
   host(address: string): HostClient {
     let client = this.#clients.get(address);
     if (client === undefined) {
-      const connection = new Connection(address, this.#access, () => this.#checkHosts());
-      client = new HostClient(address, this.#access, new HostLink(connection, this.#metadata));
+      const connection = new MonitoredHostConnection(address, this.#access, () => this.#checkHosts());
+      client = new HostClient(address, this.#access, new HostCallSender(connection, this.#metadata));
       this.#clients.set(address, client);
     }
     return client;
@@ -289,7 +289,7 @@ export class ShardClient {
     this.#isClosed = true;
     this.#unfollow?.();
     this.#keyspaces?.close();
-    const sessions = this.#keyspaces?.closePools(closedError()) ?? [];
+    const sessions = this.#keyspaces?.closePools(clientClosedError()) ?? [];
     this.#disconnect();
     if (sessions.length > 0) void this.#closeSessions(sessions);
   }
@@ -299,7 +299,7 @@ export class ShardClient {
    * registry does that automatically. @internal
    */
   expectDeployment(deploymentId: number): void {
-    this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+    this.#metadata.set(DEPLOYMENT_METADATA_KEY, String(deploymentId));
   }
 
   #sessionCalls(shardId: ShardId): SessionCalls {
@@ -314,7 +314,7 @@ export class ShardClient {
           call: (host, ms, { parent }) =>
             host.sendProposal(shardId, command, { session, ...attemptOptions(ms, limit, parent) }),
           onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-          limitMs: SILENCE_MS,
+          limitMs: HOST_SILENCE_TIMEOUT_MS,
           again,
         }),
       close: (session, limit, again) =>
@@ -357,7 +357,7 @@ export class ShardClient {
       onTimeout: (shardId, address) => this.#ranking.onTimeout(address, shardId),
       forget: (shardId) => this.#addresses.delete(shardId),
       retries: new RetryScheduler(env),
-      quickMethods: new QuickMethods(),
+      quickMethods: new QuickMethodTracker(),
       overloaded: new OverloadedShards(),
     };
   }
@@ -442,8 +442,8 @@ export class ShardClient {
   }
 
   /**
-   * Returns the method name under which `QuickMethods` tracks whether the reads of this shard are answered quickly. The
-   * queries of a state machine are opaque, so all queries of an app count as one method.
+   * Returns the method name under which `QuickMethodTracker` tracks whether the reads of this shard are answered
+   * quickly. The queries of a state machine are opaque, so all queries of an app count as one method.
    */
   #lookupOf(shardId: ShardId): MethodName {
     const app = isRegistry(this.#route) ? this.#route.shards?.get(shardId)?.app : undefined;

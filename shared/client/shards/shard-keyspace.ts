@@ -6,8 +6,8 @@
  * old ones may still answer.
  */
 
-import { OptionCheck } from "../../access/option-check.js";
-import { SLOTS, slotOf } from "../../codec/slots.js";
+import { IgnoredOptionWarner } from "../../access/option-check.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import { formatForMessage } from "../../input/arguments.js";
@@ -71,8 +71,8 @@ export interface ShardKeyspace {
 type WatchOptions = ClientCallOptions & { readonly from?: ReadFrom };
 type Watch = AsyncGenerator<WatchedValue<Uint8Array | undefined>>;
 
-/** What `Keyspaces` needs from its ShardClient. */
-export interface KeyspacesOptions {
+/** What `OpenedKeyspaces` needs from its ShardClient. */
+export interface OpenedKeyspacesOptions {
   readonly client: {
     read(shardId: ShardId, query: Uint8Array, options?: ShardReadOptions): Promise<Uint8Array | undefined>;
     watch(shardId: ShardId, query: Uint8Array, options: WatchOptions): Watch;
@@ -83,12 +83,12 @@ export interface KeyspacesOptions {
 }
 
 /** All keyspaces that one client has opened. They share one session pool per shard. */
-export class Keyspaces {
-  readonly parts: KeyspacesOptions;
+export class OpenedKeyspaces {
+  readonly parts: OpenedKeyspacesOptions;
   readonly #opened = new Map<string, RoutedKeyspace>();
   readonly #pools = new Map<ShardId, SessionPool>();
 
-  constructor(parts: KeyspacesOptions) {
+  constructor(parts: OpenedKeyspacesOptions) {
     this.parts = parts;
   }
 
@@ -145,14 +145,14 @@ interface OpenWatch {
 
 class RoutedKeyspace implements ShardKeyspace {
   readonly name: string;
-  readonly #owner: Keyspaces;
+  readonly #owner: OpenedKeyspaces;
   readonly #slots: SlotMap;
   readonly #watches = new Set<OpenWatch>();
-  readonly #check = new OptionCheck("ShardKeyspace");
+  readonly #check = new IgnoredOptionWarner("ShardKeyspace");
   /** The number of `ready` calls that are waiting or have succeeded. */
   #users = 0;
 
-  constructor(name: string, owner: Keyspaces) {
+  constructor(name: string, owner: OpenedKeyspaces) {
     this.name = name;
     this.#owner = owner;
     this.#slots = new SlotMap(owner.parts.registry, name);
@@ -186,7 +186,7 @@ class RoutedKeyspace implements ShardKeyspace {
 
   get shardIds(): readonly ShardId[] {
     const shardIds = new Set<ShardId>();
-    for (let slot = 0; slot < SLOTS; slot++) shardIds.add(this.#shardAt(slot));
+    for (let slot = 0; slot < KEYSPACE_SLOT_COUNT; slot++) shardIds.add(this.#shardAt(slot));
     return [...shardIds];
   }
 
@@ -288,6 +288,6 @@ class RoutedKeyspace implements ShardKeyspace {
 }
 
 function slotOfKey(key: string): number {
-  if (typeof key === "string") return slotOf(key);
+  if (typeof key === "string") return hashKeyToSlot(key);
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `key is ${formatForMessage(key)}, expected a string`);
 }

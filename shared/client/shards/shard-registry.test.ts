@@ -3,19 +3,19 @@ import assert from "node:assert/strict";
 import { Socket } from "node:net";
 import { type TestContext, test } from "node:test";
 import { Server } from "@grpc/grpc-js";
-import { encodeKvQuery, kvApp, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
 import { bindServer } from "../../../nodehost/index.js";
 import { codeIs } from "../../../test/kit/deployment.js";
 import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import type { RegistryChange, RegistryHost } from "../../types/control.js";
-import { type Handlers, NODE_HOST_SERVICE, registryChangeToWire, serve } from "../../wire/index.js";
+import { createGrpcHandlers, type GrpcHandlers, NODE_HOST_SERVICE, registryChangeToWire } from "../../wire/index.js";
 import { ShardClient, ShardRegistry } from "../index.js";
 
 /** On a busy machine elections may take long. */
 const LONG_TIMEOUT = { timeoutMs: 60_000 };
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("key") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("key") });
 
 async function openRegistry(t: TestContext, addresses: readonly string[]): Promise<ShardRegistry> {
   const registry = await ShardRegistry.open(addresses, {}, LONG_TIMEOUT);
@@ -40,7 +40,7 @@ async function restartingHost(
 ) {
   const nothing = { revision: 0, hosts: [], removedHostIds: [], shards: [], removedShardIds: [], isComplete: false };
   const state = { life: 0, restart: (): void => {} };
-  const watchRegistry: Handlers<typeof NODE_HOST_SERVICE>["watchRegistry"] = async function* () {
+  const watchRegistry: GrpcHandlers<typeof NODE_HOST_SERVICE>["watchRegistry"] = async function* () {
     const ended = new Promise<void>((resolve) => {
       state.restart = resolve;
     });
@@ -53,7 +53,7 @@ async function restartingHost(
   const server = new Server();
   server.addService(
     service,
-    serve(service, { watchRegistry }, () => {}),
+    createGrpcHandlers(service, { watchRegistry }, () => {}),
   );
   const address = await bindServer(server, "127.0.0.1:0");
   t.after(() => server.forceShutdown());

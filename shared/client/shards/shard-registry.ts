@@ -8,7 +8,7 @@
  */
 
 import { Access, type ClientAccess, clientEnvOf } from "../../access/index.js";
-import { OptionCheck } from "../../access/option-check.js";
+import { IgnoredOptionWarner } from "../../access/option-check.js";
 import { pause } from "../../env/env.js";
 import type { ClientEnv } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
@@ -17,12 +17,12 @@ import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
 import type { HostId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, registryChangeFromWire } from "../../wire/index.js";
-import { askDeployment } from "../hosts/ask-host.js";
-import { Connection } from "../hosts/connection.js";
+import { fetchHostDeploymentId } from "../hosts/ask-host.js";
+import { MonitoredHostConnection } from "../hosts/connection.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
-import { HostLink } from "../hosts/host-link.js";
-import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_MS } from "../hosts/timing.js";
+import { HostCallSender } from "../hosts/host-link.js";
+import { DEFAULT_TIMEOUT_MS, retryPauseMs, UNREACHABLE_RETRY_MAX_MS } from "../hosts/timing.js";
 
 /** Selects shards. A shard must match all given fields. */
 export interface ShardFilter {
@@ -47,12 +47,12 @@ export class ShardRegistry {
   readonly #env: ClientEnv;
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
-  #followed: Connection | undefined;
+  #followed: MonitoredHostConnection | undefined;
   /**
    * The connection to the host that answered first in the current search. This connection is reused to stream the
    * registry from that host.
    */
-  #answered: Connection | undefined;
+  #answered: MonitoredHostConnection | undefined;
   /** Aborting this controller shortens the pause before the next search for a host (see `hurry`). */
   #endPause: AbortController | undefined;
   readonly #table = new RegistryTable();
@@ -63,7 +63,7 @@ export class ShardRegistry {
    */
   #timeOffsetMs: number;
   #lastError: OpError;
-  readonly #check = new OptionCheck("ShardRegistry");
+  readonly #check = new IgnoredOptionWarner("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);
@@ -239,9 +239,9 @@ export class ShardRegistry {
   }
 
   async #ask(address: string): Promise<number> {
-    const connection = new Connection(address, this.access);
+    const connection = new MonitoredHostConnection(address, this.access);
     try {
-      const deploymentId = await askDeployment(connection, this.#stop.signal);
+      const deploymentId = await fetchHostDeploymentId(connection, this.#stop.signal);
       if (this.#followed === undefined && !this.#stop.signal.aborted) this.#answered ??= connection;
       return deploymentId;
     } finally {
@@ -249,7 +249,7 @@ export class ShardRegistry {
     }
   }
 
-  #takeAnswered(): Connection | undefined {
+  #takeAnswered(): MonitoredHostConnection | undefined {
     const connection = this.#answered;
     this.#answered = undefined;
     return connection;
@@ -282,7 +282,7 @@ export class ShardRegistry {
       // call may need a newer registry.
       await Promise.all([
         pause(this.#env.timers, retryPauseMs(rounds), signal),
-        pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_MS), this.#endPause.signal),
+        pause(this.#env.timers, retryPauseMs(rounds, UNREACHABLE_RETRY_MAX_MS), this.#endPause.signal),
       ]);
     }
   }
@@ -298,17 +298,21 @@ export class ShardRegistry {
     const left = new AbortController();
     const leave = (): void => left.abort();
     this.#stop.signal.addEventListener("abort", leave);
-    let connection: Connection | undefined;
+    let connection: MonitoredHostConnection | undefined;
     let release: (() => void) | undefined;
     let hasAnswered = false;
     try {
       if (this.#answered?.address !== address) this.#takeAnswered()?.close();
-      connection = this.#takeAnswered() ?? new Connection(address, this.access);
+      connection = this.#takeAnswered() ?? new MonitoredHostConnection(address, this.access);
       // Disconnect from a silent host only if it has answered at least once. Before its first answer, the separate
       // timeout for connecting applies.
       release = connection.liveness.add({ isWaiting: () => false, onSilent: () => hasAnswered && leave() });
       this.#followed = connection;
-      for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
+      for await (const sent of new HostCallSender(connection).follow(
+        NODE_HOST_SERVICE.watchRegistry,
+        {},
+        left.signal,
+      )) {
         const change = registryChangeFromWire(sent);
         if (!this.#finder.accepts(sent.deploymentId)) break;
         hasAnswered = true;

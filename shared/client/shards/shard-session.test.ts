@@ -7,7 +7,7 @@ import { bindServer, closeServer } from "../../../nodehost/grpc/grpc-service.js"
 import { addFakeHost } from "../../../test/kit/fake-host.js";
 import { type ErrorCode, OpError, type Outcome } from "../../errors.js";
 import type { SessionState } from "../../types/session.js";
-import type { Handlers, NODE_HOST_SERVICE } from "../../wire/index.js";
+import type { GrpcHandlers, NODE_HOST_SERVICE } from "../../wire/index.js";
 import type { ProposeAnswer } from "../hosts/host-client.js";
 import { ShardClient } from "./shard-client.js";
 import { type SessionCalls, ShardSession } from "./shard-session.js";
@@ -124,7 +124,7 @@ interface ScriptedHost {
 /** A gRPC server that answers proposals from a script. */
 async function scriptedHost(t: TestContext, ...lines: (OpError | number)[]): Promise<ScriptedHost> {
   const seen: string[] = [];
-  const handlers: Partial<Handlers<typeof NODE_HOST_SERVICE>> = {
+  const handlers: Partial<GrpcHandlers<typeof NODE_HOST_SERVICE>> = {
     async propose({ session, command }) {
       seen.push(`${session?.seriesId ?? "-"} ${Buffer.from(command)}`);
       const line = lines.shift() ?? new OpError("DL_ERR_INTERNAL", "the script is over");
@@ -137,7 +137,7 @@ async function scriptedHost(t: TestContext, ...lines: (OpError | number)[]): Pro
   };
   const unused = new Proxy(handlers, { get: (target, name) => Reflect.get(target, name) ?? (async () => ({})) });
   const server = new Server();
-  addFakeHost(server, unused as Handlers<typeof NODE_HOST_SERVICE>);
+  addFakeHost(server, unused as GrpcHandlers<typeof NODE_HOST_SERVICE>);
   const address = await bindServer(server, "127.0.0.1:0");
   t.after(() => closeServer(server));
   return { address, seen };

@@ -112,7 +112,7 @@ export class ShardSession {
   }
 
   async #proposeNext(command: Uint8Array, options: Limit): Promise<ProposeAnswer> {
-    if (this.#pending !== undefined) this.#session = nextSeries(this.#pending.session);
+    if (this.#pending !== undefined) this.#session = nextSessionState(this.#pending.session);
     this.#pending = undefined;
     const known = this.#session;
     const session = known ?? (await this.#calls.open(options, mayRetryInSession));
@@ -136,13 +136,13 @@ export class ShardSession {
     try {
       const answer = await proposeInSeries(this.#calls, proposal, options, isUncertain);
       this.#pending = undefined;
-      this.#session = nextSeries(proposal.session);
+      this.#session = nextSessionState(proposal.session);
       return answer;
     } catch (error) {
       const outcome = isOpError(error) ? error.outcome : "unknown";
       this.#pending = outcome === "unknown" && !isSessionGone(error) ? proposal : undefined;
       if (isSessionGone(error)) this.#session = undefined;
-      else if (outcome === "applied") this.#session = nextSeries(proposal.session);
+      else if (outcome === "applied") this.#session = nextSessionState(proposal.session);
       throw error;
     }
   }
@@ -186,6 +186,6 @@ export function mayRetryInSession(error: OpError): boolean {
 }
 
 /** Returns the session state for the next proposal: it has the next series id, and acknowledges the current one. */
-export function nextSeries({ shardId, clientId, seriesId }: SessionState): SessionState {
+export function nextSessionState({ shardId, clientId, seriesId }: SessionState): SessionState {
   return { shardId, clientId, seriesId: seriesId + 1, respondedTo: seriesId };
 }

@@ -24,7 +24,7 @@ export interface OpenWatch {
 }
 
 /** What `watchShard` needs from its ShardClient to open a watch, and to reopen it after an error. */
-export interface WatchCalls {
+export interface WatchOpener {
   readonly env: ClientEnv;
   /** Tries one host after the other until one answers. */
   open(after: Index): Promise<OpenWatch>;
@@ -40,7 +40,7 @@ export interface WatchCalls {
 const OUTAGE_MS = CHANNEL_OPTIONS["grpc.keepalive_time_ms"] + CHANNEL_OPTIONS["grpc.keepalive_timeout_ms"];
 
 /** Yields the values of a watched query whenever they change, and reopens the watch when its replica ends it. */
-export async function* watchShard({ env, open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
+export async function* watchShard({ env, open, again }: WatchOpener, signal?: AbortSignal): AsyncGenerator<Value> {
   const isAborted = (): boolean => signal?.aborted === true;
   let last: Value | undefined;
   let outageEndMs = 0;

@@ -2,12 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { SLOTS } from "../../codec/slots.js";
+import { KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
 import { RegistryTable } from "../../registry/index.js";
 import type { ShardRegistry } from "../index.js";
 import { SlotMap } from "./slot-map.js";
 
-const LAST = SLOTS - 1;
+const LAST = KEYSPACE_SLOT_COUNT - 1;
 
 test("while a restored keyspace takes the name of a deleted keyspace, no message crosses between the two", async (t) => {
   const table = new RegistryTable();
@@ -16,7 +16,9 @@ test("while a restored keyspace takes the name of a deleted keyspace, no message
   /** Odd shards have the first half of the slots. */
   const publish = async (shardId: number, keyspace?: string, field = "slots"): Promise<void> => {
     const half =
-      shardId % 2 === 1 ? { firstSlot: 0, lastSlot: SLOTS / 2 - 1 } : { firstSlot: SLOTS / 2, lastSlot: LAST };
+      shardId % 2 === 1
+        ? { firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT / 2 - 1 }
+        : { firstSlot: KEYSPACE_SLOT_COUNT / 2, lastSlot: LAST };
     const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };
     const shards = [{ shardId, ...rest, ...(keyspace !== undefined && { [field]: { keyspace, ...half } }) }];
     table.apply({

@@ -7,8 +7,8 @@
  * may report the children of a split one by one.
  */
 import { defined } from "../../assert.js";
-import { SLOTS, slotOf } from "../../codec/slots.js";
-import { hasReason, OpError } from "../../errors.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../codec/slots.js";
+import { hasErrorReason, OpError } from "../../errors.js";
 import type { RegistryShard, ShardSlots } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry, WatchedChange } from "./shard-registry.js";
@@ -104,7 +104,8 @@ export class SlotMap {
    * Returns the shard that now has the key, which may differ from `shardId` after a split. The key is looked up under
    * the name of the keyspace to which `shardId` belongs, or used to belong.
    */
-  readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
+  readonly locate = (shardId: ShardId, key: string): ShardId =>
+    this.#byShard.get(shardId)?.[hashKeyToSlot(key)] || shardId;
 
   /**
    * True if the shard was split. `locate` then returns one of its child shards, which continues the parent's history.
@@ -117,7 +118,7 @@ export class SlotMap {
    */
   successorsWithin(timeoutMs: number): (shardId: ShardId, error: unknown) => Promise<readonly ShardId[]> {
     return async (shardId, error) => {
-      if (!hasReason(error, "wasSplit")) throw error;
+      if (!hasErrorReason(error, "wasSplit")) throw error;
       const signal = AbortSignal.timeout(timeoutMs);
       for (;;) {
         const shardIds = this.#shardsCovering(this.#byShard.get(shardId), this.#ranges.get(shardId));
@@ -179,7 +180,10 @@ export class SlotMap {
    * Returns the shards that together cover exactly this range of slots. Undefined while a shard is missing, or has lost
    * a part of its range to another shard.
    */
-  #shardsCovering(slots: Slots | undefined, { firstSlot = 0, lastSlot = SLOTS - 1 } = {}): ShardId[] | undefined {
+  #shardsCovering(
+    slots: Slots | undefined,
+    { firstSlot = 0, lastSlot = KEYSPACE_SLOT_COUNT - 1 } = {},
+  ): ShardId[] | undefined {
     const shardIds: ShardId[] = [];
     for (let slot = firstSlot; slot <= lastSlot; ) {
       const shardId = slots?.[slot] ?? 0;
@@ -309,7 +313,7 @@ export class SlotMap {
     const { keyspace } = range;
     let slots = this.#keyspaces.get(keyspace);
     if (slots === undefined) {
-      slots = new Float64Array(SLOTS);
+      slots = new Float64Array(KEYSPACE_SLOT_COUNT);
       this.#keyspaces.set(keyspace, slots);
     }
     this.#byShard.set(shardId, slots);

@@ -1,13 +1,13 @@
 /** Watched queries over gRPC: through any host, past failures, and with readers that are slow. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeKvAnswer, encodeKvQuery, kvApp, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
 import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
 import { eventually, HANG_MS, insist } from "../../../test/kit/wait.js";
 import { HostClient, ShardClient } from "../index.js";
 
 const LONG_TIMEOUT = { timeoutMs: HANG_MS };
-const GET = encodeKvQuery({ op: "get", key: kvBytes("a") });
+const GET = encodeKvQuery({ op: "get", key: encodeKvText("a") });
 
 const numberOf = (value: Uint8Array | undefined): number =>
   Number(Buffer.from(decodeKvAnswer(value ?? Buffer.alloc(1)).bytes).toString());

@@ -1,8 +1,8 @@
 /**
  * The unanswered calls of a browser client to one object. The web server runs these calls one after the other, so the
- * hosts see only one call at a time, and cannot tell that the other calls will be late. `Backlog` therefore estimates
- * how long a call will wait, from the intervals between the replies. Each method is measured separately, so cheap calls
- * that wait behind expensive calls are not rejected.
+ * hosts see only one call at a time, and cannot tell that the other calls will be late. `ObjectCallBacklog` therefore
+ * estimates how long a call will wait, from the intervals between the replies. Each method is measured separately, so
+ * cheap calls that wait behind expensive calls are not rejected.
  *
  * As in the Node client, calls may at first wait for their whole timeout, so that a burst succeeds. After a rejection,
  * the backlog counts as overloaded for half a timeout, and accepts only calls whose expected wait is short.
@@ -29,7 +29,7 @@ export interface TimedCall {
 }
 
 /** A browser client's unanswered calls to one object. It estimates their wait, and rejects calls that would be late. */
-export class Backlog<Call extends TimedCall> {
+export class ObjectCallBacklog<Call extends TimedCall> {
   readonly object: string;
   readonly #calls = new Set<Call>();
   /** The number of calls of each method, so that the cost of a long backlog is cheap to compute. */

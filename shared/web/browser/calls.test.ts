@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { Calls } from "./calls.js";
-import type { Link } from "./link.js";
+import type { GatewayLink } from "./link.js";
 import type { CallRequest } from "./protocol.js";
-import { decode } from "./values.js";
+import { decodeBrowserValue } from "./values.js";
 
 const TIMEOUT_MS = 30_000;
 const NOTHING = new Uint8Array(0);
@@ -18,14 +18,14 @@ function open(t: TestContext, stepMs: number, objectsPerStep = Number.POSITIVE_I
   const made: { key: string; startMs: number; tookMs: number; result: string; hasRun: boolean }[] = [];
   const flush = (): void => {
     for (let bytes = calls.next(); bytes !== undefined; bytes = calls.next()) {
-      const { key, id } = decode(bytes) as CallRequest;
+      const { key, id } = decodeBrowserValue(bytes) as CallRequest;
       assert.ok(id > (queues.get(key)?.at(-1) ?? -1), "the calls to one object keep their order");
       queues.set(key, [...(queues.get(key) ?? []), id]);
     }
     assert.ok([...queues.values()].flat().length <= 64);
   };
   const welcome = { openCalls: 64, messageBytes: 100_000, takesDates: true };
-  const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as Link);
+  const calls = new Calls({ welcome, timeMs: 0, reason: "", flush } as unknown as GatewayLink);
   const call = (key: string, args = NOTHING, name = "say"): void => {
     const one = { key, startMs: nowMs, tookMs: 0, result: "open", hasRun: false };
     const end = (result: string) => Object.assign(one, { result, tookMs: nowMs - one.startMs });

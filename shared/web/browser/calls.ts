@@ -8,20 +8,20 @@
  * - A request's `confirmed` is always below the id of every call that may be sent again, because the hosts may drop the
  *   stored answers up to that id.
  */
-import { detailOf, type ErrorCode, OpError } from "../../errors.js";
+import { type ErrorCode, errorDetailOf, OpError } from "../../errors.js";
 import { OverloadPeriod } from "../../overload-period.js";
-import { Backlog, OVERLOAD_WAIT_SHARE } from "./backlog.js";
-import type { Link } from "./link.js";
+import { ObjectCallBacklog, OVERLOAD_WAIT_SHARE } from "./backlog.js";
+import type { GatewayLink } from "./link.js";
 import {
   type Answer,
   type CallRequest,
   extraRateLimitCost,
-  type Failure,
+  type FailureReply,
   type Invocation,
   LATE_ATTEMPT_GRACE_MS,
 } from "./protocol.js";
-import { dateErrorOf, errorOf, sizeErrorOf } from "./replies.js";
-import { encode } from "./values.js";
+import { errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
+import { encodeBrowserValue } from "./values.js";
 
 /**
  * If a shard rejects a call's deadline, the shard reports its own time, and the call is sent again with a corrected
@@ -39,7 +39,7 @@ const OVERLOADED = "more calls wait than can be answered within their timeout";
 interface Call {
   readonly id: number;
   readonly invocation: Invocation;
-  readonly backlog: Backlog<Call>;
+  readonly backlog: ObjectCallBacklog<Call>;
   readonly timeoutMs: number;
   readonly endMs: number;
   readonly settle: (result: Answer | OpError) => void;
@@ -51,7 +51,7 @@ interface Call {
 
 /** Queues, sends and retries the calls of one browser client until each has a result. */
 export class Calls {
-  readonly #link: Link;
+  readonly #link: GatewayLink;
   /** The random id of this client. It does not come from `randomUUID`, which web pages without HTTPS lack. */
   readonly #page = crypto.getRandomValues(new Uint32Array(4)).join("-");
   /** The calls without a result, in the order of their ids. */
@@ -61,7 +61,7 @@ export class Calls {
   /** The calls that the server counts as open, including those that the client has given up. */
   readonly #sent = new Map<number, Call>();
   /** The backlog of each object. A backlog exists while it has calls in `#open` or `#sent`. */
-  readonly #backlogs = new Map<string, Backlog<Call>>();
+  readonly #backlogs = new Map<string, ObjectCallBacklog<Call>>();
   /**
    * The period after an overload in which further calls are rejected early. The period begins when a call times out
    * before it was sent. Unlike a backlog's period, this period applies to the whole client, so it also handles an
@@ -76,14 +76,14 @@ export class Calls {
    */
   #passes = 0;
 
-  constructor(link: Link) {
+  constructor(link: GatewayLink) {
     this.#link = link;
   }
 
   call(id: number, invocation: Invocation, timeoutMs: number, signal: AbortSignal | undefined): Promise<Answer> {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     const object = `${invocation.type} ${invocation.key}`;
-    const backlog = this.#backlogs.get(object) ?? new Backlog<Call>(object);
+    const backlog = this.#backlogs.get(object) ?? new ObjectCallBacklog<Call>(object);
     if (backlog.rejectsNew(timeoutMs, performance.now())) {
       // Reject from a timer instead of immediately. Otherwise a caller that retries immediately would never yield to
       // the event loop, and the replies could not be read.
@@ -146,13 +146,19 @@ export class Calls {
       const { id, invocation, latestMs } = call;
       const [first = id] = this.#open.keys();
       const timing = { latestMs, confirmed: first - 1, timeoutMs: leftOf(call) };
-      const bytes = encode({ kind: "call", id, page: this.#page, ...invocation, ...timing } satisfies CallRequest);
-      const dateError = dateErrorOf(invocation.args, welcome);
+      const bytes = encodeBrowserValue({
+        kind: "call",
+        id,
+        page: this.#page,
+        ...invocation,
+        ...timing,
+      } satisfies CallRequest);
+      const dateError = unsupportedDateError(invocation.args, welcome);
       if (dateError !== undefined) {
-        fail(call, dateError.code, detailOf(dateError));
+        fail(call, dateError.code, errorDetailOf(dateError));
         continue;
       }
-      const sizeError = sizeErrorOf(bytes, welcome);
+      const sizeError = oversizedRequestError(bytes, welcome);
       if (sizeError === undefined) {
         this.#passes = extraRateLimitCost(invocation.args.length) || this.#passes - 1;
         call.attempts += 1;
@@ -178,7 +184,7 @@ export class Calls {
    * order, so a small call is skipped if a large call to the same object waits ahead of it.
    */
   #firstSmall(): Call | undefined {
-    const blocked = new Set<Backlog<Call>>();
+    const blocked = new Set<ObjectCallBacklog<Call>>();
     for (const call of this.#waiting) {
       if (extraRateLimitCost(call.invocation.args.length) > 0) blocked.add(call.backlog);
       else if (!blocked.has(call.backlog)) return call;
@@ -196,12 +202,12 @@ export class Calls {
     return undefined;
   }
 
-  #forgetIfIdle({ object, sent, calls }: Backlog<Call>): void {
+  #forgetIfIdle({ object, sent, calls }: ObjectCallBacklog<Call>): void {
     if (sent.size === 0 && calls.size === 0) this.#backlogs.delete(object);
   }
 
   /** Handles the reply to a call. Returns false if its id does not belong to a sent call. */
-  onReply(reply: Answer | Failure): boolean {
+  onReply(reply: Answer | FailureReply): boolean {
     const call = this.#sent.get(reply.id);
     if (call === undefined) return false;
     const { backlog } = call;
@@ -215,7 +221,7 @@ export class Calls {
     return true;
   }
 
-  #onFailure(call: Call, failure: Failure): void {
+  #onFailure(call: Call, failure: FailureReply): void {
     const { timeMs, outcome, code } = failure;
     // The outcome is known only if this was the sole attempt, or if the failure is the answer of the command itself.
     // Otherwise an earlier attempt may have been applied, although the last one was rejected.
@@ -225,7 +231,7 @@ export class Calls {
       call.attempts = 0;
       call.latestMs = latestOf(call, timeMs);
       this.#waiting.add(call);
-    } else call.settle(errorOf(failure, isKnown ? outcome : "unknown"));
+    } else call.settle(errorFromFailureReply(failure, isKnown ? outcome : "unknown"));
   }
 
   /** Queues all unanswered calls to be sent again. It is called when a new connection begins. */

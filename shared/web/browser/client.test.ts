@@ -3,11 +3,11 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ObjectDefinition } from "../../objects/definition.js";
-import { watchSource } from "../react/sources.js";
-import { subscribe } from "../react/stores.js";
+import { createWatchSource } from "../react/sources.js";
+import { subscribeToStore } from "../react/stores.js";
 import { type Address, type BrowserOptions, connect } from "./index.js";
-import type { CallRequest, Failure, Reply, Request } from "./protocol.js";
-import { decode, encode } from "./values.js";
+import type { BrowserRequest, CallRequest, FailureReply, Reply } from "./protocol.js";
+import { decodeBrowserValue, encodeBrowserValue } from "./values.js";
 
 type Room = ObjectDefinition<object, { say(context: never, text: string): number }, { count(): number }>;
 
@@ -47,7 +47,7 @@ function begin(t: TestContext, address: Address = "http://server/objects", optio
   const sockets: Scripted[] = [];
   class Scripted extends EventTarget {
     binaryType = "";
-    readonly sent: Request[] = [];
+    readonly sent: BrowserRequest[] = [];
     readonly openedMs = nowMs;
     readonly url: string;
     constructor(url: string) {
@@ -56,13 +56,13 @@ function begin(t: TestContext, address: Address = "http://server/objects", optio
       sockets.push(this);
     }
     send(data: Uint8Array): void {
-      this.sent.push(decode(data) as Request);
+      this.sent.push(decodeBrowserValue(data) as BrowserRequest);
     }
     close(): void {}
   }
   const last = (): Scripted => sockets.at(-1) ?? assert.fail();
   const reply = (message: Reply) =>
-    last().dispatchEvent(Object.assign(new Event("message"), { data: encode(message) }));
+    last().dispatchEvent(Object.assign(new Event("message"), { data: encodeBrowserValue(message) }));
   const reasons: string[] = [];
   const page = connect(address, {
     ...options,
@@ -164,7 +164,7 @@ test("the client obeys the limits on rate and open calls, and counts the calls t
   await assert.rejects(first, { code: "DL_ERR_CANCELED", outcome: "unknown" });
   await pass(2_000);
   assert.equal(sent().length, 10);
-  reply({ kind: "answer", id: 1, value: encode(1), refusal: undefined });
+  reply({ kind: "answer", id: 1, value: encodeBrowserValue(1), refusal: undefined });
   assert.equal(sent().length, 1);
 });
 
@@ -181,11 +181,11 @@ test("follow refuses options that an old server would ignore, and asks for the l
   };
   await connectAgain();
   const ended = page.follow("room", "a", "messages", { last: 0, untilRemoved: true }).next();
-  reply({ kind: "rows", id: 3, born: 7, upTo: 5, value: encode([]), object: "exists" });
+  reply({ kind: "rows", id: 3, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "exists" });
   await connectAgain();
   const position = { born: 7, after: 5, untilRemoved: true, hasExisted: true };
   assert.deepEqual(sent(), [{ kind: "follow", type: "room", key: "a", name: "messages", ...position, id: 4 }]);
-  reply({ kind: "rows", id: 4, born: 7, upTo: 5, value: encode([]), object: "removed" });
+  reply({ kind: "rows", id: 4, born: 7, upTo: 5, value: encodeBrowserValue([]), object: "removed" });
   assert.equal((await ended).done, true);
   const warn = t.mock.method(console, "warn", () => {});
   for (const options of [120, 121]) page.follow("room", "a", "messages", options as never);
@@ -198,9 +198,9 @@ test("after a transient failure, follow resumes from its position, and drops lat
   const rows = page.follow("room", "a", "messages");
   const first = rows.next();
   const send = (id: number, key: number) =>
-    reply({ kind: "rows", id, born: 7, upTo: key, value: encode([[key, encode(key)]]) });
+    reply({ kind: "rows", id, born: 7, upTo: key, value: encodeBrowserValue([[key, encodeBrowserValue(key)]]) });
   send(1, 1);
-  reply({ ...FAILURE, id: 1, code: "DL_ERR_SHARD_NOT_READY", isPassing: true } satisfies Failure);
+  reply({ ...FAILURE, id: 1, code: "DL_ERR_SHARD_NOT_READY", isPassing: true } satisfies FailureReply);
   await pass(1_000);
   assert.deepEqual(sent()[1], { kind: "follow", type: "room", key: "a", name: "messages", born: 7, after: 1, id: 2 });
   send(1, 2);
@@ -231,7 +231,7 @@ for (const event of ["online", "visibilitychange"]) {
     assert.deepEqual([page.state, page.reason], ["connecting", "the server is silent"]);
     await pass(250);
     reply(WELCOME);
-    reply({ kind: "answer", id: sent()[0]?.id ?? 0, value: encode(7), refusal: undefined });
+    reply({ kind: "answer", id: sent()[0]?.id ?? 0, value: encodeBrowserValue(7), refusal: undefined });
     assert.equal(await said, 7);
 
     fire(event);
@@ -314,7 +314,7 @@ for (const keepLoops of [true, false]) {
     const { page, room, welcome, reply, sent, end } = begin(t, undefined, { keepLoops });
     const follows = (): { id: number; after: number } => Object(sent().at(-1));
     const send = (id: number, key: number) =>
-      reply({ kind: "rows", id, born: 7, upTo: key, value: encode([[key, encode(key)]]) });
+      reply({ kind: "rows", id, born: 7, upTo: key, value: encodeBrowserValue([[key, encodeBrowserValue(key)]]) });
     welcome();
     let rows = page.follow("room", "a", "messages");
     for (const key of [1, 2]) {
@@ -339,7 +339,7 @@ for (const keepLoops of [true, false]) {
     send(id, 3);
     assert.deepEqual([after, (await third).value.key], [2, 3]);
     const count = room.count();
-    reply({ kind: "answer", id: follows().id, value: encode(3), refusal: undefined });
+    reply({ kind: "answer", id: follows().id, value: encodeBrowserValue(3), refusal: undefined });
     assert.equal(await count, 3);
 
     page.reconnect();
@@ -352,7 +352,7 @@ for (const keepLoops of [true, false]) {
 
 test("a call belongs to the login under which it was made", async (t) => {
   const { page, room, reply, sent, lose, pass } = begin(t);
-  const textsOf = (requests: CallRequest[]) => requests.map(({ args }) => decode(args));
+  const textsOf = (requests: CallRequest[]) => requests.map(({ args }) => decodeBrowserValue(args));
   const refused = (call: Promise<unknown>, outcome: string) =>
     assert.rejects(call, { code: "DL_ERR_NOT_LOGGED_IN", outcome });
   reply(WELCOME);
@@ -378,10 +378,10 @@ test("a hook does not retry after a permanent error", async (t) => {
   reply(WELCOME);
   const retries: Record<string, number> = {};
   for (const code of ["INVALID_ARGUMENT", "OBJECT_REPLACED", "NOT_LOGGED_IN", "COMMAND_FAILED"]) {
-    const unsubscribe = subscribe(
+    const unsubscribe = subscribeToStore(
       page,
       code,
-      () => watchSource(() => room.watch("count")),
+      () => createWatchSource(() => room.watch("count")),
       () => {},
     );
     await pass(0);
@@ -399,7 +399,12 @@ test("replies arrive in the parts of two lanes, and a new connection drops half 
   welcome();
   const answers = Promise.all([room.say("a"), room.say("b")]);
   const part = (lane: number, half: number, text: string): void => {
-    const whole = encode({ kind: "answer", id: lane + 1, value: encode(text), refusal: undefined });
+    const whole = encodeBrowserValue({
+      kind: "answer",
+      id: lane + 1,
+      value: encodeBrowserValue(text),
+      refusal: undefined,
+    });
     const value = half === 0 ? whole.subarray(0, 10) : whole.subarray(10);
     reply({ kind: "part", lane, at: 10 * half, bytes: whole.length, value });
   };

@@ -5,17 +5,17 @@
  */
 
 import { OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { FOLLOW_OPTIONS, parseFollowStart } from "../../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../../objects/follow.js";
 import { Calls } from "./calls.js";
-import { IS_LOGGED_OUT, ORIGIN, type Origin } from "./internals.js";
-import { type Address, type ConnectionState, Link, type SocketClass } from "./link.js";
-import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
+import { HANDLE_IDENTITY, type HandleIdentity, IS_LOGGED_OUT } from "./internals.js";
+import { type Address, type ConnectionState, GatewayLink, type SocketClass } from "./link.js";
+import { BROWSER_CALL_TIMEOUT_MAX_MS, type Invocation, type WelcomeMessage } from "./protocol.js";
 import { decodeAnswerOrThrow } from "./replies.js";
 import { Subscriptions } from "./subscriptions.js";
-import { encode } from "./values.js";
+import { encodeBrowserValue } from "./values.js";
 
 export { isOpError, OpError } from "../../errors.js";
 export type { ObjectHandle, ObjectWatch } from "../../objects/definition.js";
@@ -86,7 +86,7 @@ export function connect(url: Address, options: BrowserOptions = {}): BrowserClie
 
 /** The browser client, which `connect` returns. It reconnects automatically until it is closed or refused. */
 export class BrowserClient {
-  readonly #link: Link;
+  readonly #link: GatewayLink;
   readonly #calls: Calls;
   readonly #subscriptions: Subscriptions;
   readonly #timeoutMs: number;
@@ -123,7 +123,7 @@ export class BrowserClient {
     };
     this.#timeoutMs = timeoutMs;
     this.#keepsLoops = keepLoops;
-    this.#link = new Link({
+    this.#link = new GatewayLink({
       WebSocket,
       address,
       next: () => this.#subscriptions.next() ?? this.#calls.next(),
@@ -172,13 +172,13 @@ export class BrowserClient {
     const { signal, timeoutMs = this.#timeoutMs } = options;
     const target = targetOf(type, key);
     const invocationOf = (name: string, args: unknown[]): Invocation => {
-      return { ...target, name, args: encode(args, `the arguments of ${target.type}.${name}`) };
+      return { ...target, name, args: encodeBrowserValue(args, `the arguments of ${target.type}.${name}`) };
     };
     const watch = (query: unknown, ...args: unknown[]): ObjectWatch<unknown> =>
       this.#subscriptions.open({ kind: "watch", ...invocationOf(String(query), args) }, signal);
     return new Proxy(Object.freeze({}), {
       get: (_, name) => {
-        if (name === ORIGIN) return { client: this, ...target } satisfies Origin<this>;
+        if (name === HANDLE_IDENTITY) return { client: this, ...target } satisfies HandleIdentity<this>;
         if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
         if (name === "watch") return watch;
         return async (...args: unknown[]) => {
@@ -240,7 +240,7 @@ export class BrowserClient {
     if (this.#keepsLoops) this.#subscriptions.endAll("left");
   }
 
-  #onWelcome({ caller }: Welcome): void {
+  #onWelcome({ caller }: WelcomeMessage): void {
     // If the user has changed, fail the earlier calls instead of sending them again. Under another user's name, the
     // hosts would not recognize a repeated call, and would run it as that user.
     if (caller !== (this.#caller ?? caller)) {
@@ -261,7 +261,7 @@ export class BrowserClient {
       if (!this.#keepsLoops) this.#subscriptions.endAll(new OpError("DL_ERR_NOT_LOGGED_IN"));
     } else if (this.#link.isIdle) {
       this.#calls.failAll("DL_ERR_INVALID_ARGUMENT", this.reason);
-      this.#subscriptions.endAll(invalid(this.reason));
+      this.#subscriptions.endAll(invalidArgument(this.reason));
     }
   }
 }
@@ -269,13 +269,13 @@ export class BrowserClient {
 function targetOf(type: string | ObjectDefinition, key: string): { readonly type: string; readonly key: string } {
   const name = typeof type === "string" ? type : type?.name;
   if (typeof name === "string" && typeof key === "string") return { type: name, key };
-  throw invalid(`type and key must be strings, but are ${name} and ${key}`);
+  throw invalidArgument(`type and key must be strings, but are ${name} and ${key}`);
 }
 
 function checkOptions(options: object, names: readonly string[]): void {
   const other = Object.keys(options).find((name) => !names.includes(name));
-  if (other !== undefined) throw invalid(`"${other}" is not an option, expected ${names.join(", ")}`);
+  if (other !== undefined) throw invalidArgument(`"${other}" is not an option, expected ${names.join(", ")}`);
   const { timeoutMs = 1 } = options as BrowserOptions;
-  if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MAX_MS) return;
-  throw invalid(`timeoutMs is ${timeoutMs}, expected 1 to ${TIMEOUT_MAX_MS}`);
+  if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= BROWSER_CALL_TIMEOUT_MAX_MS) return;
+  throw invalidArgument(`timeoutMs is ${timeoutMs}, expected 1 to ${BROWSER_CALL_TIMEOUT_MAX_MS}`);
 }

@@ -1,17 +1,17 @@
 /**
  * What `drumline/react` needs of the client beyond its public API. The symbols come from `Symbol.for`, because the
  * client may be a separate bundle: the file that `attach` serves. That file may be of version 0.4, which has only
- * `ORIGIN`.
+ * `HANDLE_IDENTITY`.
  */
 
 /**
  * The key of the handle property that identifies the handle's object. It is needed because two handles of the same
  * object are different JavaScript values.
  */
-export const ORIGIN = Symbol.for("drumline.origin");
+export const HANDLE_IDENTITY = Symbol.for("drumline.origin");
 
-/** The client, type and key for which a handle was created. A handle has them under the key `ORIGIN`. */
-export interface Origin<Client> {
+/** The client, type and key for which a handle was created. A handle has them under the key `HANDLE_IDENTITY`. */
+export interface HandleIdentity<Client> {
   readonly client: Client;
   readonly type: string;
   readonly key: string;

@@ -1,21 +1,21 @@
 /**
  * The WebSocket of a browser client. It reconnects with backoff, detects a silent server, and obeys the server's rate
- * limit. It buffers no messages: when it may send, it asks its `LinkDelegate` for the next message, so a lost
+ * limit. It buffers no messages: when it may send, it asks its `GatewayLinkDelegate` for the next message, so a lost
  * connection leaves no stale messages behind.
  */
 
 import { backoffMs } from "../../backoff.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import {
+  type BrowserRequest,
   CLOSE_NOT_LOGGED_IN,
   MessageTokenBucket,
-  type Part,
-  PROTOCOL,
   type Reply,
-  type Request,
-  type Welcome,
+  type ReplyPart,
+  WEBSOCKET_SUBPROTOCOL,
+  type WelcomeMessage,
 } from "./protocol.js";
-import { decodeEnvelope, encode } from "./values.js";
+import { decodeEnvelope, encodeBrowserValue } from "./values.js";
 
 /**
  * The state of a browser client's connection:
@@ -44,13 +44,13 @@ export type SocketClass = new (url: string, protocol: string) => Socket;
 /** Where a browser client connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
 export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
 
-/** The client that owns a `Link`. It supplies the address and the requests, and receives the replies. */
-export interface LinkDelegate {
+/** The client that owns a `GatewayLink`. It supplies the address and the requests, and receives the replies. */
+export interface GatewayLinkDelegate {
   readonly address: Address;
   readonly WebSocket: SocketClass | undefined;
   /** The next request, if there is one. */
   next(): Uint8Array | undefined;
-  onWelcome(welcome: Welcome): void;
+  onWelcome(welcome: WelcomeMessage): void;
   onReply(reply: Exclude<Reply, { kind: "welcome" | "beat" | "part" }>): void;
   /** The state or the reason has changed. */
   onChange(): void;
@@ -73,8 +73,8 @@ const BACKOFF_MAX_MS = 10_000;
  */
 const STABLE_MS = 5_000;
 /**
- * The time limit for the server's first message, the `Welcome`. It is longer than the time that the server allows the
- * application's `authenticate` function. An asynchronous address function has the same time limit.
+ * The time limit for the server's first message, the `WelcomeMessage`. It is longer than the time that the server
+ * allows the application's `authenticate` function. An asynchronous address function has the same time limit.
  */
 const WELCOME_MS = 15_000;
 /** While the connection is probed, some message must arrive within this time. */
@@ -97,7 +97,7 @@ export function jittered(ms: number): number {
 }
 
 /** A browser client's connection to the web server, across all reconnects. */
-export class Link {
+export class GatewayLink {
   state: ConnectionState = "connecting";
   /** Why the last connection or attempt has ended. */
   reason = "";
@@ -106,12 +106,12 @@ export class Link {
    * nothing.
    */
   readonly isIdle: boolean = true;
-  /** The server's `Welcome` message on the current connection, or on the last connection. */
-  welcome: Welcome | undefined;
-  readonly #user: LinkDelegate;
+  /** The server's `WelcomeMessage` message on the current connection, or on the last connection. */
+  welcome: WelcomeMessage | undefined;
+  readonly #user: GatewayLinkDelegate;
   /**
    * The buffers in which large replies are assembled while they arrive in parts. Each of the server's send queues has
-   * its own buffer. The key is the `lane` of `Part` (protocol.ts), which identifies the queue.
+   * its own buffer. The key is the `lane` of `ReplyPart` (protocol.ts), which identifies the queue.
    */
   readonly #wholes = new Map<number, Uint8Array>();
   /**
@@ -133,7 +133,7 @@ export class Link {
   #wallOffsetMs = 0;
 
   /** Throws if the URL is not valid. */
-  constructor(user: LinkDelegate) {
+  constructor(user: GatewayLinkDelegate) {
     const mayRender = !((globalThis as Browser).location || user.WebSocket);
     this.#user = user;
     try {
@@ -174,8 +174,8 @@ export class Link {
   }
 
   /** Sends an acknowledgment immediately. Acknowledgments do not count towards the rate limit. */
-  acknowledge(request: Request): void {
-    if (this.state === "open") this.#socket?.send(encode(request) as never);
+  acknowledge(request: BrowserRequest): void {
+    if (this.state === "open") this.#socket?.send(encodeBrowserValue(request) as never);
   }
 
   end(state: "refused" | "closed", reason = ""): void {
@@ -253,8 +253,8 @@ export class Link {
 
   #open(url: string | URL): void {
     const { WebSocket = (globalThis as Browser).WebSocket, address } = this.#user;
-    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: set the option WebSocket");
-    const socket = new WebSocket(socketUrlOf(url), PROTOCOL);
+    if (WebSocket === undefined) throw invalidArgument("this runtime has no WebSocket: set the option WebSocket");
+    const socket = new WebSocket(socketUrlOf(url), WEBSOCKET_SUBPROTOCOL);
     const on = <Event>(type: string, listener: (event: Event) => void): void => {
       socket.addEventListener(type as never, ((event: Event) => socket === this.#socket && listener(event)) as never);
     };
@@ -294,7 +294,7 @@ export class Link {
     this.flush();
   }
 
-  #onPart({ lane, at, bytes, value }: Part): void {
+  #onPart({ lane, at, bytes, value }: ReplyPart): void {
     const whole = this.#wholes.get(lane) ?? new Uint8Array(bytes);
     whole.set(value, at);
     this.#wholes.set(lane, whole);
@@ -345,6 +345,6 @@ function socketUrlOf(url: string | URL): string {
   try {
     return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
   } catch {
-    throw invalid(`"${url}" is not a URL: outside a page it must be absolute`);
+    throw invalidArgument(`"${url}" is not a URL: outside a page it must be absolute`);
   }
 }

@@ -4,13 +4,13 @@
  * and the server passes them on.
  *
  * Invariant: a browser client may stay open while the server is upgraded. A change that an older client or server would
- * misread needs another `PROTOCOL`. Both sides ignore fields that they do not know.
+ * misread needs another `WEBSOCKET_SUBPROTOCOL`. Both sides ignore fields that they do not know.
  */
 import type { Outcome } from "../../errors.js";
 import type { FollowPosition } from "../../objects/cursor.js";
 
 /** The subprotocol of the WebSocket. */
-export const PROTOCOL = "drumline.1";
+export const WEBSOCKET_SUBPROTOCOL = "drumline.1";
 /** The close code for a client that is not logged in. After every other code, the client reconnects. */
 export const CLOSE_NOT_LOGGED_IN = 4401;
 /**
@@ -18,14 +18,14 @@ export const CLOSE_NOT_LOGGED_IN = 4401;
  * too far ahead. So this timeout plus `LATE_ATTEMPT_GRACE_MS` must stay below the longest time for which hosts keep an
  * answer.
  */
-export const TIMEOUT_MAX_MS = 240_000;
+export const BROWSER_CALL_TIMEOUT_MAX_MS = 240_000;
 /** Hosts still accept an attempt of a call for this long after the browser client has stopped waiting for it. */
 export const LATE_ATTEMPT_GRACE_MS = 30_000;
 /**
  * The server pauses a watch or `follow` once it has sent this many bytes that the client has not reported as consumed
  * with a `taken` message.
  */
-export const WINDOW_BYTES = 1024 * 1024;
+export const SUBSCRIPTION_WINDOW_BYTES = 1024 * 1024;
 /** A client reports consumed bytes in portions of at least this size. */
 export const CONSUMED_REPORT_BYTES = 64 * 1024;
 /** For the rate limit, a message counts once more for each full `COUNTED_BYTES` of its size. */
@@ -66,10 +66,10 @@ export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Follow
 
 /**
  * A message from a browser client to the server. The client answers each heartbeat (`beat`) with the same token. A
- * `ping` asks the server for a heartbeat. A client sends its first `ping` right after the `Welcome`. That `ping` tells
- * the server that the client can read `Part` messages.
+ * `ping` asks the server for a heartbeat. A client sends its first `ping` right after the `WelcomeMessage`. That `ping`
+ * tells the server that the client can read `ReplyPart` messages.
  */
-export type Request =
+export type BrowserRequest =
   | CallRequest
   | WatchRequest
   | FollowRequest
@@ -82,7 +82,7 @@ export type Request =
  * The server's first message. It has the limits that the client must enforce on itself, and the current time on the
  * hosts.
  */
-export interface Welcome {
+export interface WelcomeMessage {
   readonly kind: "welcome";
   readonly caller: string;
   readonly timeMs: number;
@@ -119,7 +119,7 @@ export interface Answer {
  * of these rows, and each row is a pair [key, encoded value]. `born` identifies the collection (see `FollowPosition`).
  * From version 0.5 on, a server answers each `follow` that it accepts, even if the list is empty.
  */
-export interface Rows {
+export interface FollowRowsReply {
   readonly kind: "rows";
   readonly id: number;
   readonly value: Uint8Array;
@@ -133,7 +133,7 @@ export interface Rows {
 }
 
 /** The server's message that a call, watch or `follow` has failed, and so has ended. */
-export interface Failure {
+export interface FailureReply {
   readonly kind: "failure";
   readonly id: number;
   readonly code: string;
@@ -150,7 +150,7 @@ export interface Failure {
  * nothing while a large reply arrives, and could not tell a slow link from a dead link. `lane` identifies the server's
  * send queue (gateway/sender.ts). The parts of one lane arrive in order, and other messages may come between them.
  */
-export interface Part {
+export interface ReplyPart {
   readonly kind: "part";
   readonly lane: number;
   /** The offset of `value` in the reply, whose total size is `bytes`. */
@@ -161,11 +161,11 @@ export interface Part {
 
 /** A message from the server to a browser client. */
 export type Reply =
-  | Welcome
+  | WelcomeMessage
   | Answer
-  | Rows
-  | Failure
-  | Part
+  | FollowRowsReply
+  | FailureReply
+  | ReplyPart
   | { readonly kind: "beat"; readonly token: number; readonly timeMs: number };
 
 /**

@@ -9,21 +9,21 @@
  * consumed, and the server limits what it sends accordingly.
  */
 import { OpError } from "../../errors.js";
-import { cursorOf, type FollowPosition, rowWithCursor } from "../../objects/cursor.js";
+import { type FollowPosition, formatFollowCursor, rowWithCursor } from "../../objects/cursor.js";
 import type { ObjectWatch } from "../../objects/definition.js";
 import { ON_POSITION, type PositionListener } from "./internals.js";
-import { jittered, type Link } from "./link.js";
+import { type GatewayLink, jittered } from "./link.js";
 import {
   type Answer,
   CONSUMED_REPORT_BYTES,
-  type Failure,
+  type FailureReply,
   type FollowRequest,
-  type Rows,
+  type FollowRowsReply,
   type WatchRequest,
-  type Welcome,
+  type WelcomeMessage,
 } from "./protocol.js";
-import { dateErrorOf, decodeAnswerOrThrow, errorOf, sizeErrorOf } from "./replies.js";
-import { decode, decodeEnvelope, encode } from "./values.js";
+import { decodeAnswerOrThrow, errorFromFailureReply, oversizedRequestError, unsupportedDateError } from "./replies.js";
+import { decodeBrowserValue, decodeEnvelope, encodeBrowserValue } from "./values.js";
 
 const RETRY_MS = 1_000;
 
@@ -34,7 +34,7 @@ interface Subscription {
   /** The id of the request; 0 while the server does not have the subscription. */
   id: number;
   /** Replies that the application's loop has not read yet. A watch keeps only the newest answer. */
-  inbox: (Answer | Rows)[];
+  inbox: (Answer | FollowRowsReply)[];
   /** Bytes that were consumed, and are not reported to the server yet. */
   taken: number;
   /**
@@ -48,7 +48,7 @@ interface Subscription {
 
 /** The open watches and `follow` loops of one browser client. It reopens them after a lost connection. */
 export class Subscriptions {
-  readonly #link: Link;
+  readonly #link: GatewayLink;
   readonly #nextId: () => number;
   readonly #all = new Set<Subscription>();
   readonly #byId = new Map<number, Subscription>();
@@ -56,7 +56,7 @@ export class Subscriptions {
   #toStop: number[] = [];
   #end: Subscription["end"];
 
-  constructor(link: Link, nextId: () => number) {
+  constructor(link: GatewayLink, nextId: () => number) {
     this.#link = link;
     this.#nextId = nextId;
   }
@@ -105,9 +105,9 @@ export class Subscriptions {
         const reply = subscription.inbox.shift();
         if (reply?.kind === "rows") {
           for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
-            if (!hasLeft()) yield rowWithCursor(reply.born, key, decode(value));
+            if (!hasLeft()) yield rowWithCursor(reply.born, key, decodeBrowserValue(value));
           }
-          if (!hasLeft()) onPosition(cursorOf(reply.born, reply.upTo));
+          if (!hasLeft()) onPosition(formatFollowCursor(reply.born, reply.upTo));
           this.#take(subscription, reply);
         } else if (reply !== undefined) {
           if (!isSame(reply, last)) yield decodeAnswerOrThrow(reply);
@@ -128,16 +128,16 @@ export class Subscriptions {
    */
   next(): Uint8Array | undefined {
     const stopped = this.#toStop.shift();
-    if (stopped !== undefined) return encode({ kind: "stop", id: stopped });
+    if (stopped !== undefined) return encodeBrowserValue({ kind: "stop", id: stopped });
     for (const subscription of this.#toOpen) {
       this.#toOpen.delete(subscription);
       const id = this.#nextId();
-      const bytes = encode({ ...subscription.wanted, id });
+      const bytes = encodeBrowserValue({ ...subscription.wanted, id });
       const { welcome } = this.#link;
       const error =
-        sizeErrorOf(bytes, welcome) ??
+        oversizedRequestError(bytes, welcome) ??
         ("args" in subscription.wanted
-          ? dateErrorOf(subscription.wanted.args, welcome)
+          ? unsupportedDateError(subscription.wanted.args, welcome)
           : optionErrorOf(subscription.wanted, welcome));
       if (error === undefined) {
         this.#byId.set(id, Object.assign(subscription, { id, taken: 0 }));
@@ -148,7 +148,7 @@ export class Subscriptions {
     return undefined;
   }
 
-  onReply(reply: Answer | Rows | Failure): void {
+  onReply(reply: Answer | FollowRowsReply | FailureReply): void {
     const subscription = this.#byId.get(reply.id);
     if (subscription === undefined) return;
     if (reply.kind === "answer") {
@@ -168,7 +168,7 @@ export class Subscriptions {
       if (object === "removed") this.#finish(subscription, object);
     } else {
       this.#forget(subscription);
-      if (!reply.isPassing) this.#finish(subscription, errorOf(reply, "rejected"));
+      if (!reply.isPassing) this.#finish(subscription, errorFromFailureReply(reply, "rejected"));
       else {
         subscription.retry = setTimeout(() => {
           this.#toOpen.add(subscription);
@@ -197,7 +197,7 @@ export class Subscriptions {
     this.#end = undefined;
   }
 
-  #take(subscription: Subscription, { id, value }: Answer | Rows): void {
+  #take(subscription: Subscription, { id, value }: Answer | FollowRowsReply): void {
     if (id !== subscription.id) return;
     subscription.taken += value.length;
     if (subscription.taken < CONSUMED_REPORT_BYTES) return;
@@ -225,7 +225,7 @@ export class Subscriptions {
 }
 
 /** Returns an error if a `follow` has options that the server is too old to know, and would ignore. */
-function optionErrorOf(wanted: Wanted, welcome: Welcome | undefined): OpError | undefined {
+function optionErrorOf(wanted: Wanted, welcome: WelcomeMessage | undefined): OpError | undefined {
   if (welcome?.hasFollowOptions || !("last" in wanted || "untilRemoved" in wanted)) return undefined;
   return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }

@@ -6,8 +6,8 @@ import { runInNewContext } from "node:vm";
 import { withRun } from "../../../test/kit/byte-runs.js";
 import { fc } from "../../../test/kit/fast-check.js";
 import { MalformedError } from "../../codec/bytes.js";
-import { decodeValue, EXACT, encodeValue, encodeWith, ValueReader } from "../../objects/value.js";
-import { decode, encode } from "./values.js";
+import { decodeValue, EXACT_ENCODING, encodeValue, encodeWith, ValueReader } from "../../objects/value.js";
+import { decodeBrowserValue, encodeBrowserValue } from "./values.js";
 
 const anything = fc.anything({
   ...{ withBigInt: true, withMap: true, withSet: true, withNullPrototype: true, withSparseArray: true },
@@ -32,13 +32,13 @@ test("the browser codec writes the same bytes as a host, rejects the same values
   const property = fc.property(anything, (value) => {
     const expected = bytesOrCode(() => encodeValue(value, "value"));
     assert.deepEqual(
-      bytesOrCode(() => encode(value)),
+      bytesOrCode(() => encodeBrowserValue(value)),
       expected,
     );
     if (typeof expected === "string") return;
     accepted += 1;
-    const stored = encodeWith(value, "value", EXACT);
-    assert.deepEqual(decode(stored), decodeValue(stored));
+    const stored = encodeWith(value, "value", EXACT_ENCODING);
+    assert.deepEqual(decodeBrowserValue(stored), decodeValue(stored));
   });
   fc.assert(property, { seed: 1, numRuns: 2_000 });
   assert.ok(accepted > 300, `${accepted} values were accepted`);
@@ -46,13 +46,13 @@ test("the browser codec writes the same bytes as a host, rejects the same values
 
 test("values from another realm are encoded, and cycles, classes and deep values do not", () => {
   const foreign = runInNewContext("({ map: new Map([[1, new Set([new Uint8Array(1)])]]), list: [{}] })");
-  assert.deepEqual([...encode(foreign)], [...encodeValue(foreign, "value")]);
+  assert.deepEqual([...encodeBrowserValue(foreign)], [...encodeValue(foreign, "value")]);
   const cycle: unknown[] = [];
   cycle.push(cycle);
   const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
-  assert.deepEqual(decodeValue(encode(nested(100))), nested(100));
+  assert.deepEqual(decodeValue(encodeBrowserValue(nested(100))), nested(100));
   for (const wrong of [cycle, nested(101), new (class Own {})(), Object.create(Object.create(null))]) {
-    assert.throws(() => encode(wrong), { code: "DL_ERR_INVALID_ARGUMENT" });
+    assert.throws(() => encodeBrowserValue(wrong), { code: "DL_ERR_INVALID_ARGUMENT" });
   }
 });
 
@@ -69,7 +69,7 @@ test("the browser codec rejects the integers that a host rejects, and reads the 
   const property = fc.property(fc.constantFrom(5, 7, 9), withRun(fc.uint8Array()), (tag, rest) => {
     const bytes = Uint8Array.of(tag, ...rest);
     assert.deepEqual(
-      valueOrRefusal(() => decode(bytes)),
+      valueOrRefusal(() => decodeBrowserValue(bytes)),
       valueOrRefusal(() => new ValueReader(bytes).value()),
     );
   });

@@ -5,7 +5,7 @@
  */
 
 import { OpError } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { isBytes } from "../../kinds.js";
 import * as TAG from "./tags.js";
 
@@ -23,14 +23,14 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
 /** Encodes a value. `what` names the value in error messages. Throws DL_ERR_INVALID_ARGUMENT. */
-export function encode(value: unknown, what = "a message"): Uint8Array {
+export function encodeBrowserValue(value: unknown, what = "a message"): Uint8Array {
   const writer = new Writer(what);
   writer.value(value);
   return writer.bytes.subarray(0, writer.length);
 }
 
 /** Decodes a state, argument or answer from the binary format of objects. */
-export function decode(bytes: Uint8Array): unknown {
+export function decodeBrowserValue(bytes: Uint8Array): unknown {
   return new Reader(bytes, false).value();
 }
 
@@ -161,7 +161,7 @@ class Writer {
 
   #refuse(reason: string): never {
     const steps = this.#path.slice(0, 10).map((key) => `[${typeof key === "object" ? "an object" : String(key)}]`);
-    throw invalid(`${this.#what}${steps.join("")} ${reason}`);
+    throw invalidArgument(`${this.#what}${steps.join("")} ${reason}`);
   }
 }
 

@@ -15,8 +15,8 @@ import { collect, listening, pageOf, RawPage, socketsOf, userOf, webServer } fro
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { connect, isRefusal } from "../browser/index.js";
-import { Link } from "../browser/link.js";
-import { WINDOW_BYTES } from "../browser/protocol.js";
+import { GatewayLink } from "../browser/link.js";
+import { SUBSCRIPTION_WINDOW_BYTES } from "../browser/protocol.js";
 
 const banned = new Set<string | undefined>();
 const secret = (): never => {
@@ -187,7 +187,7 @@ test("a call with a wrong deadline is corrected, and is applied once", async (t)
   assert.equal(await room.add(), 1);
   // A shard's time can differ from the time that the server has reported.
   for (const [i, jumpMs] of [-3_600_000, 3_600_000].entries()) {
-    const mock = t.mock.getter(Link.prototype, "timeMs", () => Date.now() + jumpMs);
+    const mock = t.mock.getter(GatewayLink.prototype, "timeMs", () => Date.now() + jumpMs);
     assert.equal(await room.add(), i + 2);
     mock.mock.restore();
   }
@@ -430,7 +430,7 @@ test("readers at any position and of any speed share one upstream, and each gets
   for (const [from, rows] of joiners) assert.deepEqual(keysOf(rows), range(from + 1, 60));
   await eventually("one upstream", () => stats().upstreams === 1);
   const sent = stalled.replies.reduce((sum, reply) => sum + (reply.kind === "rows" ? reply.value.length : 0), 0);
-  assert.ok(sent < 1.5 * WINDOW_BYTES, `a reader that takes nothing got ${sent} bytes`);
+  assert.ok(sent < 1.5 * SUBSCRIPTION_WINDOW_BYTES, `a reader that takes nothing got ${sent} bytes`);
   const rest = collect(slow);
   await eventually("the slow one catches up", () => keysOf(rest).at(-1) === 60);
   assert.deepEqual([(await firstOfSlow).value.key, ...keysOf(rest)], range(1, 60));

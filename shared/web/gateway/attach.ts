@@ -1,7 +1,7 @@
 /**
- * `attach` accepts the WebSockets of browser clients on the application's own HTTP server, and serves the client's
- * script. The application still handles all other requests. The rest of this folder, and the package `ws`, are loaded
- * only from here.
+ * `attachGateway` accepts the WebSockets of browser clients on the application's own HTTP server, and serves the
+ * client's script. The application still handles all other requests. The rest of this folder, and the package `ws`, are
+ * loaded only from here.
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
@@ -9,14 +9,14 @@ import { Server } from "node:net";
 import type { Duplex } from "node:stream";
 import { createPlainEnv } from "../../env/plain-env.js";
 import { errorText } from "../../errors.js";
-import { invalid } from "../../input/arguments.js";
-import { intercept } from "../../patches/intercept.js";
-import type { ClientFile } from "./client-file.js";
+import { invalidArgument } from "../../input/arguments.js";
+import { interceptServerPath } from "../../patches/intercept.js";
+import type { ClientScript } from "./client-file.js";
 import { GatewayMonitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import type { BrowserRoute } from "./route.js";
+import type { GatewayTransport } from "./route.js";
 
-/** The WebSocket gateway that `attach` has added to one path of a server, with its browser connections. */
+/** The WebSocket gateway that `attachGateway` has added to one path of a server, with its browser connections. */
 export interface Attachment {
   /**
    * Calls `authenticate` again now, for the connections of the user `caller` or of all users, and closes each
@@ -24,7 +24,7 @@ export interface Attachment {
    * again. Call this method after a logout, or when a user loses a permission.
    */
   recheck(caller?: string): Promise<void>;
-  /** Returns the gateway's statistics since the call of `attach`, for the application's metrics. */
+  /** Returns the gateway's statistics since the call of `attachGateway`, for the application's metrics. */
   stats(): PageStats;
   /**
    * Closes all connections and frees the path. The browser clients then try to reconnect. The HTTP server cannot finish
@@ -39,10 +39,17 @@ export type WebServer = Server | { readonly server: Server };
 /**
  * Implements `ObjectClient.attach`. `onClose` is called once, when the gateway closes. Throws DL_ERR_INVALID_ARGUMENT.
  */
-export function attach(given: WebServer, options: AttachOptions, route: BrowserRoute, onClose: () => void): Attachment {
+export function attachGateway(
+  given: WebServer,
+  options: AttachOptions,
+  route: GatewayTransport,
+  onClose: () => void,
+): Attachment {
   const server: unknown = given instanceof Server ? given : Object(given).server;
   if (!(server instanceof Server)) {
-    throw invalid("attach needs a server of node:http or node:https: with Express, give it the result of app.listen()");
+    throw invalidArgument(
+      "attach needs a server of node:http or node:https: with Express, give it the result of app.listen()",
+    );
   }
   const settings = settingsOf(options);
   const env = createPlainEnv();
@@ -58,7 +65,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
         monitor.warn("could not accept a browser client's connection", { error: errorText(error) });
       });
   };
-  let clientFile: Promise<ClientFile> | undefined;
+  let clientFile: Promise<ClientScript> | undefined;
   const onClientRequest = (request: IncomingMessage, response: ServerResponse): void => {
     import("./client-file.js")
       .then(async ({ readClientFile, sendClientScript }) => {
@@ -71,7 +78,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
         else response.writeHead(500).end();
       });
   };
-  const stopServing = intercept(server, settings.path, { onUpgrade, onClientRequest });
+  const stopServing = interceptServerPath(server, settings.path, { onUpgrade, onClientRequest });
   const authenticator = import("./connection-authenticator.js").then(
     ({ ConnectionAuthenticator }) => new ConnectionAuthenticator({ settings, route, monitor, env }, stopping.signal),
   );

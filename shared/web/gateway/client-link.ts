@@ -6,7 +6,7 @@
  * The client echoes the token of each beat, which proves that the client has read everything before that beat. Tokens
  * are random, so a client cannot answer a beat without reading it.
  */
-import type { Context } from "./route.js";
+import type { GatewayContext } from "./route.js";
 
 /** A client counts as silent if it has left this many heartbeats unanswered when the next heartbeat is due. */
 const HEARTBEATS_MAX = 2;
@@ -38,8 +38,8 @@ const WINDOW_MS = 1_000;
 const MARKS_MAX = 1_024;
 
 /** Tracks whether one browser client still responds, and how many bytes are in flight to it. */
-export class ClientLink {
-  readonly #env: Pick<Context["env"], "now" | "random">;
+export class ClientLinkMonitor {
+  readonly #env: Pick<GatewayContext["env"], "now" | "random">;
   readonly #sendBeat: (token: number) => void;
   /**
    * The `beat` messages that the client has not acknowledged yet. `sent` is the total number of bytes that were sent
@@ -59,7 +59,7 @@ export class ClientLink {
   /** Bytes received since the last heartbeat. */
   #received = 0;
 
-  constructor(env: Pick<Context["env"], "now" | "random">, sendBeat: (token: number) => void) {
+  constructor(env: Pick<GatewayContext["env"], "now" | "random">, sendBeat: (token: number) => void) {
     this.#env = env;
     this.#sendBeat = sendBeat;
   }

@@ -11,11 +11,11 @@ import { type WebSocket, WebSocketServer } from "ws";
 import { errorText } from "../../errors.js";
 import { parseOrigin } from "../../input/origins.js";
 import { isRefusal } from "../../objects/refusal.js";
-import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
-import { CLOSE_CODES, Connection, closeSocket } from "./connection.js";
-import { Feeds } from "./feeds.js";
-import type { Context } from "./route.js";
-import { Watches } from "./watches.js";
+import { CLOSE_NOT_LOGGED_IN, WEBSOCKET_SUBPROTOCOL } from "../browser/protocol.js";
+import { BrowserConnection, CLOSE_CODES, closeSocket } from "./connection.js";
+import { CollectionFeeds } from "./feeds.js";
+import type { GatewayContext } from "./route.js";
+import { GatewayWatches } from "./watches.js";
 
 const AUTHENTICATE_MS = 10_000;
 const NAME_CHARS_MAX = 256;
@@ -29,11 +29,11 @@ type Verdict = { readonly caller: string } | "login" | "authenticate";
 
 /** Accepts the WebSockets of browser clients after checking origin and login, and rechecks the logins at intervals. */
 export class ConnectionAuthenticator {
-  readonly #context: Context;
-  readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
+  readonly #context: GatewayContext;
+  readonly #shared: { readonly feeds: CollectionFeeds; readonly watches: GatewayWatches };
   readonly #sockets: WebSocketServer;
   /** The connections of each caller, with the requests that opened them. */
-  readonly #connections = new Map<string, Map<Connection, IncomingMessage>>();
+  readonly #connections = new Map<string, Map<BrowserConnection, IncomingMessage>>();
   /** Connections that wait for `authenticate`. */
   readonly #waiting = new Set<Duplex>();
   #rechecks = 0;
@@ -41,12 +41,12 @@ export class ConnectionAuthenticator {
   /** Resolves when `stopping` has aborted, and all connections are closed. */
   readonly closed: Promise<void>;
 
-  constructor(context: Context, stopping: AbortSignal) {
+  constructor(context: GatewayContext, stopping: AbortSignal) {
     this.#stopping = stopping;
     this.#context = context;
-    this.#shared = { feeds: new Feeds(context), watches: new Watches(context) };
+    this.#shared = { feeds: new CollectionFeeds(context), watches: new GatewayWatches(context) };
     const maxPayload = context.settings.limits.messageBytes;
-    this.#sockets = new WebSocketServer({ noServer: true, maxPayload, handleProtocols: () => PROTOCOL });
+    this.#sockets = new WebSocketServer({ noServer: true, maxPayload, handleProtocols: () => WEBSOCKET_SUBPROTOCOL });
     this.closed = new Promise((resolve) => this.#sockets.once("close", resolve));
     if (stopping.aborted) this.#close();
     else stopping.addEventListener("abort", () => this.#close());
@@ -62,7 +62,7 @@ export class ConnectionAuthenticator {
     this.#sockets.handleUpgrade(request, socket, head, (webSocket) => {
       const caller = this.#callerOf(verdict, webSocket);
       if (caller === undefined) return;
-      const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
+      const connection = new BrowserConnection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
       this.#keep(connection, request);
       // If `recheck` was called while this connection was being authenticated, that call has missed the connection. The
       // user may have logged out after `authenticate` read the session, so check again.
@@ -99,9 +99,9 @@ export class ConnectionAuthenticator {
         fields,
       );
       refuseUpgrade(socket, 403, "pages of other origins may not connect");
-    } else if (!protocols.split(",").some((protocol) => protocol.trim() === PROTOCOL)) {
+    } else if (!protocols.split(",").some((protocol) => protocol.trim() === WEBSOCKET_SUBPROTOCOL)) {
       monitor.stats.refused.protocol += 1;
-      refuseUpgrade(socket, 400, `expected the protocol ${PROTOCOL}: connect with drumline/browser`);
+      refuseUpgrade(socket, 400, `expected the protocol ${WEBSOCKET_SUBPROTOCOL}: connect with drumline/browser`);
     } else return true;
     return false;
   }
@@ -122,9 +122,9 @@ export class ConnectionAuthenticator {
     return refuse("connectionsPerCaller", CLOSE_CODES.later, "this user has too many connections");
   }
 
-  #keep(connection: Connection, request: IncomingMessage): void {
+  #keep(connection: BrowserConnection, request: IncomingMessage): void {
     const { settings, monitor, env } = this.#context;
-    const connections = this.#connections.get(connection.caller) ?? new Map<Connection, IncomingMessage>();
+    const connections = this.#connections.get(connection.caller) ?? new Map<BrowserConnection, IncomingMessage>();
     this.#connections.set(connection.caller, connections.set(connection, request));
     monitor.stats.pages += 1;
     const timer = env.timers.every(settings.recheckMs, () => void this.#recheck(connection, request));
@@ -141,7 +141,7 @@ export class ConnectionAuthenticator {
    * lets the client reconnect, because the client's cookie may have been renewed meanwhile. The new connection is then
    * authenticated as usual.
    */
-  async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
+  async #recheck(connection: BrowserConnection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
     if (typeof verdict === "object" && verdict.caller === connection.caller) connection.authorizeAgain();
     else connection.cutOff("login", "the login has ended");

@@ -12,26 +12,26 @@ import { setMaxListeners } from "node:events";
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import { canRetryOnAnotherHost } from "../../client/hosts/retry.js";
-import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../errors.js";
+import { type ErrorCode, errorDetailOf, errorText, isOpError, OpError } from "../../errors.js";
 import { shardTimeOfRefusal } from "../../objects/deadline.js";
-import type { Failure } from "../browser/protocol.js";
+import type { FailureReply } from "../browser/protocol.js";
 import {
+  type BrowserRequest,
   type CallRequest,
   type FollowRequest,
   MessageTokenBucket,
   type Reply,
-  type Request,
   type WatchRequest,
 } from "../browser/protocol.js";
-import { ClientLink } from "./client-link.js";
-import type { Feeds } from "./feeds.js";
-import { FrameWriter, frameOf } from "./frames.js";
+import { ClientLinkMonitor } from "./client-link.js";
+import type { CollectionFeeds } from "./feeds.js";
+import { encodeReplyFrame, FrameWriter } from "./frames.js";
 import type { GatewayMonitor, PageStats } from "./monitor.js";
 import { ServerSubscription } from "./outlet.js";
-import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
-import type { Context } from "./route.js";
-import { PART_BYTES, Sender } from "./sender.js";
-import type { Watches } from "./watches.js";
+import { checkExposedToBrowsers, decodeBrowserRequest, PublicError } from "./requests.js";
+import type { GatewayContext } from "./route.js";
+import { REPLY_PART_BYTES, ReplySender } from "./sender.js";
+import type { GatewayWatches } from "./watches.js";
 
 /** Close codes of RFC 6455. */
 export const CLOSE_CODES = { stopping: 1001, policy: 1008, later: 1013 } as const;
@@ -49,7 +49,7 @@ const ACKNOWLEDGMENT_BYTES_MAX = 256;
 export function closeSocket(
   webSocket: WebSocket,
   { code, reason }: { readonly code: number; readonly reason: string },
-  { timers }: Context["env"],
+  { timers }: GatewayContext["env"],
 ): void {
   if (webSocket.readyState === webSocket.CLOSED) return;
   const timer = timers.after(CLOSING_MS, () => webSocket.terminate());
@@ -57,10 +57,10 @@ export function closeSocket(
   webSocket.close(code, reason);
 }
 
-type ConnectionContext = Context & { readonly feeds: Feeds; readonly watches: Watches };
+type ConnectionContext = GatewayContext & { readonly feeds: CollectionFeeds; readonly watches: GatewayWatches };
 
 /** The web server's end of one browser client's WebSocket. It serves the client's requests within its limits. */
-export class Connection {
+export class BrowserConnection {
   readonly caller: string;
   readonly #context: ConnectionContext;
   readonly #webSocket: WebSocket;
@@ -74,12 +74,12 @@ export class Connection {
   #openCalls = 0;
   /** Total size of the failure replies that are queued in the sender for watches and `follow` loops. */
   #failureBytes = 0;
-  readonly #link: ClientLink;
+  readonly #link: ClientLinkMonitor;
   /**
    * Queues and paces the replies. The field is set once the client has shown that it can read replies in parts. Clients
    * of version 0.3 cannot read parts, so they get each reply immediately and in one piece.
    */
-  #sender: Sender | undefined;
+  #sender: ReplySender | undefined;
   /**
    * The tail of the queue of calls whose large answers were dropped to save memory (see `#repeat`). These calls are
    * repeated one after the other.
@@ -96,7 +96,9 @@ export class Connection {
     this.#socket = socket;
     this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
     this.#allowance = new MessageTokenBucket(messagesPerSecond, BURST_SECONDS, env.now());
-    this.#link = new ClientLink(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
+    this.#link = new ClientLinkMonitor(env, (token) =>
+      this.#write(encodeReplyFrame({ kind: "beat", token, timeMs: route.time() })),
+    );
     setMaxListeners(0, this.signal);
     const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
     this.signal.addEventListener("abort", () => {
@@ -137,7 +139,7 @@ export class Connection {
   }
 
   send(reply: Reply): void {
-    if (!this.signal.aborted) this.sendFrame(frameOf(reply));
+    if (!this.signal.aborted) this.sendFrame(encodeReplyFrame(reply));
   }
 
   sendFrame(frame: Uint8Array): void {
@@ -147,8 +149,8 @@ export class Connection {
 
   /** Writes a frame immediately, ahead of the replies that wait in the sender. */
   #write(frame: Uint8Array): void {
-    // Without a `Sender`, unread frames pile up in the socket's buffer, so check the buffer's size against the limit. A
-    // `Sender` keeps that buffer small, which makes the check unnecessary.
+    // Without a `ReplySender`, unread frames pile up in the socket's buffer, so check the buffer's size against the
+    // limit. A `ReplySender` keeps that buffer small, which makes the check unnecessary.
     if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
   }
 
@@ -196,10 +198,10 @@ export class Connection {
 
   #onMessage(data: Buffer, isBinary: boolean): void {
     if (this.signal.aborted) return;
-    let request: Request;
+    let request: BrowserRequest;
     try {
       if (!isBinary) throw new Error("a browser client sent a text message, expected binary");
-      request = readRequest(data);
+      request = decodeBrowserRequest(data);
     } catch (error) {
       this.cutOff("malformed", errorText(error));
       return;
@@ -215,7 +217,7 @@ export class Connection {
    * Handles an acknowledgment (`taken` or `beat`). Returns true if the server expected the acknowledgment, which
    * exempts it from the rate limit.
    */
-  #acknowledges(request: Request): boolean {
+  #acknowledges(request: BrowserRequest): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
     if (request.kind !== "beat" || !this.#link.onAnswer(request.token)) return false;
     if (this.#sender !== undefined) this.#resumeSending();
@@ -223,7 +225,7 @@ export class Connection {
   }
 
   #onPing(): void {
-    if (this.#sender === undefined) this.#sender = new Sender(this.#link, this.#frames, this.#socket);
+    if (this.#sender === undefined) this.#sender = new ReplySender(this.#link, this.#frames, this.#socket);
     // Answer each later ping with a `beat` (a heartbeat), unless a beat is still unacknowledged. The client
     // acknowledges each beat on arrival, so it has acknowledged all the beats that it received before this ping. An
     // unacknowledged beat is therefore still on its way to the client, and will serve as the reply.
@@ -275,12 +277,12 @@ export class Connection {
     const onSent = (): void => {
       this.#openCalls -= 1;
     };
-    const isLarge = reply.kind === "answer" && reply.value.length > PART_BYTES;
+    const isLarge = reply.kind === "answer" && reply.value.length > REPLY_PART_BYTES;
     if (this.#sender === undefined) {
       onSent();
       this.send(reply);
     } else if (mayDrop && isLarge && this.#sender.answerBytes > this.#context.settings.limits.unreadBytes) return false;
-    else this.#sender.sendAnswer(frameOf(reply), onSent);
+    else this.#sender.sendAnswer(encodeReplyFrame(reply), onSent);
     return true;
   }
 
@@ -352,7 +354,7 @@ export class Connection {
     } catch (error) {
       if (!outlet.isOpen) return;
       this.#stop(id);
-      const frame = frameOf(failureOf(error, request, caller, monitor));
+      const frame = encodeReplyFrame(failureOf(error, request, caller, monitor));
       // Watches and `follow` loops pause when the link is congested. Failure replies cannot pause, so they count
       // against the limit `unreadBytes`.
       if (this.#sender === undefined) this.#write(frame);
@@ -383,7 +385,7 @@ function failureOf(
   request: CallRequest | WatchRequest | FollowRequest,
   caller: string,
   monitor: GatewayMonitor,
-): Failure {
+): FailureReply {
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
   const { code, outcome } = error;
   const { id, kind, type, key, name } = request;
@@ -396,5 +398,5 @@ function failureOf(
   }
   const needsOperator = code === "DL_ERR_PERMISSION_DENIED" || error.reason === "tooNew";
   const isPassing = !isPublic && !needsOperator && (error.retryable || canRetryOnAnotherHost(error));
-  return { kind: "failure", id, code, detail: isPublic ? detailOf(error) : undefined, outcome, timeMs, isPassing };
+  return { kind: "failure", id, code, detail: isPublic ? errorDetailOf(error) : undefined, outcome, timeMs, isPassing };
 }

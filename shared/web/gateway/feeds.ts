@@ -20,20 +20,20 @@ import { isOpError, OpError } from "../../errors.js";
 import type { FollowPosition } from "../../objects/cursor.js";
 import {
   type CollectionTail,
+  FOLLOW_PAGE_READERS_MAX,
   type FollowedCollection,
   type FollowedPage,
   fetchFollowPage,
-  PAGE_READERS_MAX,
   tailQueryOf,
-  type UsersByStamp,
+  type UsersByAuthStamp,
 } from "../../objects/follow.js";
 import { unwrapAnswer } from "../../objects/handle.js";
 import { encodeValue } from "../../objects/value.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
-import type { Rows } from "../browser/protocol.js";
-import { frameOf } from "./frames.js";
+import type { FollowRowsReply } from "../browser/protocol.js";
+import { encodeReplyFrame } from "./frames.js";
 import type { ServerSubscription } from "./outlet.js";
-import type { Context } from "./route.js";
+import type { GatewayContext } from "./route.js";
 
 /**
  * A reader and the shared feed may disagree about an object that was removed or created between their reads. The reader
@@ -49,7 +49,7 @@ const SLOW_BROADCAST_MS = 5;
 const PAUSE_MAX_MS = 250;
 
 /** One `follow` of one browser client. `caller` is the client's user. */
-export interface Reader {
+export interface FeedReader {
   readonly caller: string;
   readonly position: FollowPosition;
   readonly outlet: ServerSubscription;
@@ -58,11 +58,11 @@ export interface Reader {
 }
 
 /** Serves `follow` requests. It keeps one feed, a read that is shared by many readers, for each followed collection. */
-export class Feeds {
-  readonly #context: Context;
+export class CollectionFeeds {
+  readonly #context: GatewayContext;
   readonly #feeds = new Map<string, Feed>();
 
-  constructor(context: Context) {
+  constructor(context: GatewayContext) {
     this.#context = context;
   }
 
@@ -70,7 +70,7 @@ export class Feeds {
    * Sends the rows of a collection to one reader. Resolves when the browser has unsubscribed or disconnected, or when a
    * reader with `untilRemoved` was told of the removal.
    */
-  async serve(followed: FollowedCollection, reader: Reader): Promise<void> {
+  async serve(followed: FollowedCollection, reader: FeedReader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
     const name = JSON.stringify([followed.type, followed.key, followed.collection]);
@@ -107,7 +107,7 @@ export class Feeds {
 }
 
 /** Advances the reader's position past the page, and returns the reply with these rows. */
-function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): Rows {
+function advance({ position, outlet }: FeedReader, { born, upTo }: FollowedPage, value: Uint8Array): FollowRowsReply {
   position.born ||= born;
   position.after = Math.max(position.after, upTo);
   return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
@@ -116,14 +116,14 @@ function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, val
 /** A page, and the readers for which it was requested. */
 interface Delivery {
   readonly page: FollowedPage;
-  readonly readers: readonly Reader[];
+  readonly readers: readonly FeedReader[];
 }
 
 function isRefused(error: unknown): boolean {
   return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
 }
 
-function namesOf(readers: readonly Reader[]): UsersByStamp {
+function namesOf(readers: readonly FeedReader[]): UsersByAuthStamp {
   const names = new Map<string, Set<string>>();
   for (const { caller, stamp = "" } of readers) names.set(stamp, (names.get(stamp) ?? new Set<string>()).add(caller));
   return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
@@ -138,14 +138,14 @@ class Feed implements FollowPosition {
   born: number;
   after: number;
   exists: boolean;
-  readonly #context: Context;
+  readonly #context: GatewayContext;
   readonly #followed: FollowedCollection;
   /** Maps each reader to the function that takes the reader out of the feed. */
-  readonly #readers = new Map<Reader, (error?: OpError) => void>();
+  readonly #readers = new Map<FeedReader, (error?: OpError) => void>();
   readonly #ending = new AbortController();
 
   constructor(
-    context: Context,
+    context: GatewayContext,
     followed: FollowedCollection,
     { exists, born, last }: CollectionTail,
     onEnd: () => void,
@@ -162,7 +162,7 @@ class Feed implements FollowPosition {
    * Adds a reader to the feed. Resolves when the reader has unsubscribed or disconnected, or must read individually
    * again. Rejects if the browser should subscribe again later.
    */
-  join(reader: Reader): Promise<void> {
+  join(reader: FeedReader): Promise<void> {
     const { outlet } = reader;
     return new Promise((resolve, reject) => {
       const leave = (): void => release();
@@ -232,8 +232,8 @@ class Feed implements FollowPosition {
   async #readNext(): Promise<boolean> {
     const readers = [...this.#readers.keys()];
     const isNamed = readers.some(({ stamp }) => stamp !== undefined);
-    const size = isNamed ? PAGE_READERS_MAX : readers.length;
-    const groups: Reader[][] = [];
+    const size = isNamed ? FOLLOW_PAGE_READERS_MAX : readers.length;
+    const groups: FeedReader[][] = [];
     for (let at = 0; at < readers.length; at += size) groups.push(readers.slice(at, at + size));
     const read = await Promise.all(groups.map((group) => this.#pageFor(group, isNamed)));
     const deliveries = read.filter((delivery) => delivery !== undefined);
@@ -247,7 +247,7 @@ class Feed implements FollowPosition {
    * undefined if the host refuses the whole read. With `isNamed`, the request lists the readers' users, so that the
    * host authorizes each of them.
    */
-  async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
+  async #pageFor(group: readonly FeedReader[], isNamed: boolean): Promise<Delivery | undefined> {
     const caller = group[0]?.caller ?? "";
     const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
     let page: FollowedPage;
@@ -271,7 +271,7 @@ class Feed implements FollowPosition {
     return { page, readers: group };
   }
 
-  #release(readers: readonly Reader[]): void {
+  #release(readers: readonly FeedReader[]): void {
     for (const reader of readers) this.#readers.get(reader)?.();
   }
 
@@ -333,7 +333,7 @@ class Feed implements FollowPosition {
       if (outlet.isBlocked) release();
       else if (after === from && (position.born || page.born) === page.born) {
         const reply = advance(reader, page, all);
-        if (!frames.has(reply.id)) frames.set(reply.id, frameOf(reply));
+        if (!frames.has(reply.id)) frames.set(reply.id, encodeReplyFrame(reply));
         outlet.send(reply, frames.get(reply.id));
       } else {
         const rows = page.rows.filter(([key]) => key > after);

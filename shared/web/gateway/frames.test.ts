@@ -9,7 +9,7 @@ import { WebSocket, WebSocketServer } from "ws";
 import { eventually } from "../../../test/kit/wait.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";
-import { FrameWriter, frameOf } from "./frames.js";
+import { encodeReplyFrame, FrameWriter } from "./frames.js";
 
 const replyOf = (bytes: number): Reply => ({ kind: "rows", id: 1, value: new Uint8Array(bytes), born: 1, upTo: 1 });
 
@@ -21,7 +21,7 @@ test("a browser reads replies of every length around the limits of the three hea
   const replies = [126, 2 ** 16].flatMap((limit) => [-4, -3, -2, -1, 0, 1].map((by) => replyOf(limit - head + by)));
   server.on("upgrade", (request, socket, first) => {
     sockets.handleUpgrade(request, socket, first, () => {
-      for (const reply of replies) socket.write(frameOf(reply));
+      for (const reply of replies) socket.write(encodeReplyFrame(reply));
     });
   });
   const browser = new WebSocket(`ws://127.0.0.1:${(server.address() as AddressInfo).port}/`);

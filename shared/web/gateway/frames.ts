@@ -20,7 +20,7 @@ const LENGTH_64 = 127;
 const GATHERED_BYTES_MAX = 16 * 1024;
 
 /** Encodes a reply as one complete binary WebSocket frame. */
-export function frameOf(reply: Reply): Uint8Array {
+export function encodeReplyFrame(reply: Reply): Uint8Array {
   const payload = encodeValue(reply, "a reply");
   const { length } = payload;
   const headBytes = length < LENGTH_16 ? 2 : length <= 0xffff ? 4 : 10;
@@ -33,8 +33,8 @@ export function frameOf(reply: Reply): Uint8Array {
   return frame;
 }
 
-/** Returns the encoded reply inside a frame that `frameOf` has built. */
-export function payloadOf(frame: Uint8Array): Uint8Array {
+/** Returns the encoded reply inside a frame that `encodeReplyFrame` has built. */
+export function framePayloadOf(frame: Uint8Array): Uint8Array {
   return frame.subarray(frame[1] === LENGTH_64 ? 10 : frame[1] === LENGTH_16 ? 4 : 2);
 }
 

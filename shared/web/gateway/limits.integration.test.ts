@@ -15,8 +15,8 @@ import { encodeValue } from "../../objects/value.js";
 import { ConnectionAuthenticator } from "./connection-authenticator.js";
 import { GatewayMonitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import { checkExposedToBrowsers, PublicError, readRequest } from "./requests.js";
-import type { CallerRoute } from "./route.js";
+import { checkExposedToBrowsers, decodeBrowserRequest, PublicError } from "./requests.js";
+import type { CallerTransport } from "./route.js";
 
 const Room = defineObject("room", {
   initial: () => ({}),
@@ -30,7 +30,7 @@ const LARGE = encodeValue(new Uint8Array(1024 * 1024), "answer");
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
 const aborted = (signal: AbortSignal) => new Promise<never>((_, reject) => signal.addEventListener("abort", reject));
-const hosts: CallerRoute = {
+const hosts: CallerTransport = {
   call: async ({ name }, _, { signal }) =>
     name === "hang" ? await aborted(signal) : { value: name === "bytes" ? LARGE : encodeValue(0, "count"), index: 1 },
   page: (_, signal) => aborted(signal),
@@ -261,7 +261,7 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
   const seen = new Set<string>();
   const property = fc.property(fc.oneof(changed, damaged, run, fc.uint8Array()), (bytes) => {
     try {
-      const request = readRequest(bytes);
+      const request = decodeBrowserRequest(bytes);
       if (request.kind !== "call" && request.kind !== "watch" && request.kind !== "follow") return;
       checkExposedToBrowsers(types, request);
       assert.deepEqual([request.type, request.name, request.id > 0], ["room", "count", true]);

@@ -2,7 +2,7 @@
 
 import type { IncomingMessage } from "node:http";
 import type { Logger } from "../../env/env.js";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import { ORIGIN_FORM, parseOrigin } from "../../input/origins.js";
 import { checkOptionsObject } from "../../objects/collection.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../objects/define.js";
@@ -58,7 +58,7 @@ export interface AttachOptions {
 }
 
 /** The validated options of `attach`, with the defaults filled in. */
-export interface Settings extends Pick<AttachOptions, "path" | "authenticate"> {
+export interface GatewaySettings extends Pick<AttachOptions, "path" | "authenticate"> {
   readonly types: ReadonlyMap<string, ObjectDefinition>;
   readonly origins: readonly string[];
   readonly limits: PageLimits;
@@ -89,25 +89,25 @@ const processWarnings: Pick<Logger, "warn"> = {
 };
 
 /** Checks the options of `attach`, and fills in the defaults. Throws DL_ERR_INVALID_ARGUMENT. */
-export function settingsOf(options: AttachOptions): Settings {
+export function settingsOf(options: AttachOptions): GatewaySettings {
   checkOptionsObject(options, "attach", NAMES);
   const { path, authenticate, origins = [], limits = {}, logger = processWarnings } = options;
   const { recheckMs = 60_000, heartbeatMs = 15_000 } = options;
   if (typeof path !== "string" || !/^\/(?!\/)[^?#\\]*$/.test(path)) {
-    throw invalid(`path of attach is ${JSON.stringify(path)}, expected one such as "/objects"`);
+    throw invalidArgument(`path of attach is ${JSON.stringify(path)}, expected one such as "/objects"`);
   }
   if (typeof authenticate !== "function") {
-    throw invalid("attach needs authenticate, a function that returns the name of the user of a request");
+    throw invalidArgument("attach needs authenticate, a function that returns the name of the user of a request");
   }
   if (!Array.isArray(origins))
-    throw invalid(`origins of attach is ${describeWithoutContent(origins)}, expected a list`);
-  if (typeof logger?.warn !== "function") throw invalid("logger of attach has no method warn");
+    throw invalidArgument(`origins of attach is ${describeWithoutContent(origins)}, expected a list`);
+  if (typeof logger?.warn !== "function") throw invalidArgument("logger of attach has no method warn");
   const given = Object.entries(checkOptionsObject(limits, "limits", Object.keys(LIMITS))).filter(
     ([, n]) => n !== undefined,
   );
   for (const [name, value] of [...given, ...Object.entries({ recheckMs, heartbeatMs })]) {
     if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= NUMBER_MAX) continue;
-    throw invalid(
+    throw invalidArgument(
       `${name} of attach is ${describeWithoutContent(value)}, expected a whole number from 1 to ${NUMBER_MAX}`,
     );
   }
@@ -124,17 +124,20 @@ export function settingsOf(options: AttachOptions): Settings {
   };
 }
 
-function typesOf(types: unknown): Settings["types"] {
+function typesOf(types: unknown): GatewaySettings["types"] {
   if (!Array.isArray(types) || types.length === 0 || !types.every(isObjectDefinition)) {
-    throw invalid("types of attach must be a list of definitions, such as [Room]");
+    throw invalidArgument("types of attach must be a list of definitions, such as [Room]");
   }
   const open = types.find(({ authorize }) => authorize === undefined);
   if (open === undefined) return new Map(types.map((type) => [type.name, type]));
-  throw invalid(`${open.name} has no authorize, so every user could call all its objects: add one to its definition`);
+  throw invalidArgument(
+    `${open.name} has no authorize, so every user could call all its objects: add one to its definition`,
+  );
 }
 
 function originOf(text: unknown): string {
   const origin = typeof text === "string" ? parseOrigin(text) : undefined;
-  if (origin === undefined) throw invalid(`origins of attach has ${JSON.stringify(text)}, expected ${ORIGIN_FORM}`);
+  if (origin === undefined)
+    throw invalidArgument(`origins of attach has ${JSON.stringify(text)}, expected ${ORIGIN_FORM}`);
   return origin;
 }

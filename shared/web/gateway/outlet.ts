@@ -2,8 +2,13 @@
  * An outlet is the server's end of one watch or `follow` of a browser. It does the flow control: it tracks whether the
  * browser can receive more.
  */
-import { type Answer, CONSUMED_REPORT_BYTES, type Rows, WINDOW_BYTES } from "../browser/protocol.js";
-import { frameOf } from "./frames.js";
+import {
+  type Answer,
+  CONSUMED_REPORT_BYTES,
+  type FollowRowsReply,
+  SUBSCRIPTION_WINDOW_BYTES,
+} from "../browser/protocol.js";
+import { encodeReplyFrame } from "./frames.js";
 
 /** The part of a browser's connection through which a `ServerSubscription` sends its replies. */
 export interface SubscriptionConnection {
@@ -42,14 +47,14 @@ export class ServerSubscription {
 
   /** True while nothing should be sent. */
   get isBlocked(): boolean {
-    return this.isOpen && (this.#untaken >= WINDOW_BYTES || this.#wire.isCongested);
+    return this.isOpen && (this.#untaken >= SUBSCRIPTION_WINDOW_BYTES || this.#wire.isCongested);
   }
 
   /** Sends a reply. `frame` is the encoded reply, if the caller has encoded it already. */
-  send(reply: Answer | Rows, frame?: Uint8Array): void {
+  send(reply: Answer | FollowRowsReply, frame?: Uint8Array): void {
     if (!this.isOpen) return;
     this.#untaken += reply.value.length;
-    this.#wire.sendFrame(frame ?? frameOf(reply));
+    this.#wire.sendFrame(frame ?? encodeReplyFrame(reply));
   }
 
   /**

@@ -7,8 +7,13 @@ import { FOLLOW_LAST_ROWS_MAX } from "../../objects/cursor.js";
 import type { ObjectDefinition } from "../../objects/define.js";
 import { decodeValue, isPlain } from "../../objects/value.js";
 import { isSafeUint } from "../../types/ids.js";
-import { type FollowRequest, type Invocation, type Request, TIMEOUT_MAX_MS } from "../browser/protocol.js";
-import type { Settings } from "./options.js";
+import {
+  BROWSER_CALL_TIMEOUT_MAX_MS,
+  type BrowserRequest,
+  type FollowRequest,
+  type Invocation,
+} from "../browser/protocol.js";
+import type { GatewaySettings } from "./options.js";
 
 type Check = (value: unknown) => boolean;
 
@@ -21,14 +26,14 @@ const isId: Check = (value) => isCount(value) && value !== 0;
 const isFlag: Check = (value) => value === undefined || typeof value === "boolean";
 const TARGET = { id: isId, type: isText, key: isText, name: isText };
 
-const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<keyof R, "kind">, Check>> } = {
+const FIELDS: { readonly [R in BrowserRequest as R["kind"]]: Readonly<Record<Exclude<keyof R, "kind">, Check>> } = {
   call: {
     ...TARGET,
     args: isBytes,
     page: (value) => typeof value === "string" && value.length <= CLIENT_ID_CHARS_MAX,
     latestMs: isCount,
     confirmed: isCount,
-    timeoutMs: (value) => isId(value) && Number(value) <= TIMEOUT_MAX_MS,
+    timeoutMs: (value) => isId(value) && Number(value) <= BROWSER_CALL_TIMEOUT_MAX_MS,
   },
   watch: { ...TARGET, args: isBytes },
   follow: {
@@ -49,20 +54,20 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
  * Decodes and validates a message from a browser. Throws MalformedError. The arguments are decoded too, so that
  * malformed arguments do not reach a host, where they would count as a failed command.
  */
-export function readRequest(bytes: Uint8Array): Request {
+export function decodeBrowserRequest(bytes: Uint8Array): BrowserRequest {
   const request = decodeValue(bytes);
   const kind = isPlain(request) ? request["kind"] : undefined;
   if (!isPlain(request) || typeof kind !== "string" || !Object.hasOwn(FIELDS, kind)) {
     throw new MalformedError("a message of a page has an unknown kind");
   }
-  const fields: Readonly<Record<string, Check>> = FIELDS[kind as Request["kind"]];
+  const fields: Readonly<Record<string, Check>> = FIELDS[kind as BrowserRequest["kind"]];
   for (const [name, fits] of Object.entries(fields)) {
     if (!fits(request[name])) throw new MalformedError(`${name} of a page's ${kind} is not valid`);
   }
   if ("args" in fields && !Array.isArray(decodeValue(request["args"] as Uint8Array))) {
     throw new MalformedError(`the arguments of a page's ${kind} must be a list`);
   }
-  return request as unknown as Request;
+  return request as unknown as BrowserRequest;
 }
 
 /** An error whose text is meant for the browser. */
@@ -81,7 +86,7 @@ function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): ne
  * clients. The hosts check the request again and call `authorize`, but they do not know `types`.
  */
 export function checkExposedToBrowsers(
-  types: Settings["types"],
+  types: GatewaySettings["types"],
   request: (Invocation & { readonly kind: "call" | "watch" }) | FollowRequest,
 ): void {
   const { type, key, name } = request;

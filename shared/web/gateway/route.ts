@@ -4,24 +4,24 @@ import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import type { CallId, ObjectAnswer } from "../../objects/port.js";
 import type { GatewayMonitor } from "./monitor.js";
-import type { Settings } from "./options.js";
+import type { GatewaySettings } from "./options.js";
 
 /** Reaches the hosts in the name of one user. */
-export interface CallerRoute extends FollowTransport {
+export interface CallerTransport extends FollowTransport {
   call(call: Message, id: CallId, limit: { timeoutMs: number; signal: AbortSignal }): Promise<ObjectAnswer>;
 }
 
 /** The gateway's access to the hosts. `as` returns a route that makes calls in the name of one user. */
-export interface BrowserRoute {
+export interface GatewayTransport {
   /** The time of the hosts in milliseconds since 1970. */
   time(): number;
-  as(caller: string): CallerRoute;
+  as(caller: string): CallerTransport;
 }
 
 /** What all connections of one `attach` share. */
-export interface Context {
-  readonly settings: Settings;
-  readonly route: BrowserRoute;
+export interface GatewayContext {
+  readonly settings: GatewaySettings;
+  readonly route: GatewayTransport;
   readonly monitor: GatewayMonitor;
   readonly env: Pick<Env, "now" | "timers" | "random">;
 }

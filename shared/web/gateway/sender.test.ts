@@ -5,9 +5,9 @@ import { fc } from "../../../test/kit/fast-check.js";
 import { createRealEnv } from "../../env/real-env.js";
 import { decodeValue } from "../../objects/value.js";
 import type { Reply } from "../browser/protocol.js";
-import { ClientLink } from "./client-link.js";
-import { frameOf, payloadOf } from "./frames.js";
-import { Sender } from "./sender.js";
+import { ClientLinkMonitor } from "./client-link.js";
+import { encodeReplyFrame, framePayloadOf } from "./frames.js";
+import { ReplySender } from "./sender.js";
 
 const [STEP_MS, HEARTBEAT_MS, MIB] = [10, 15_000, 1024 * 1024];
 
@@ -25,11 +25,11 @@ function linkOf(bytesPerSecond: number, roundTripMs: number) {
   const onTheWay: { atMs: number; reply: Reply }[] = [];
   const write = (frame: Uint8Array): void => {
     freeMs = Math.max(freeMs, nowMs) + (1000 * frame.length) / bytesPerSecond;
-    onTheWay.push({ atMs: freeMs + roundTripMs, reply: decodeValue(payloadOf(frame)) as Reply });
+    onTheWay.push({ atMs: freeMs + roundTripMs, reply: decodeValue(framePayloadOf(frame)) as Reply });
   };
   const env = { now: () => nowMs, random: createRealEnv().random };
-  const link = new ClientLink(env, (token) => write(frameOf({ kind: "beat", token, timeMs: 0 })));
-  const sender = new Sender(link, { write }, { writableNeedDrain: false });
+  const link = new ClientLinkMonitor(env, (token) => write(encodeReplyFrame({ kind: "beat", token, timeMs: 0 })));
+  const sender = new ReplySender(link, { write }, { writableNeedDrain: false });
   const parts: Uint8Array[][] = [[], []];
   const arrived: Reply[] = [];
   const receive = (reply: Reply): void => {
@@ -68,10 +68,10 @@ for (const [kbits, roundTripMs, overtakesMs] of [
     const bytesPerSecond = kbits * 125;
     const { sender, arrived, runUntil, now } = linkOf(bytesPerSecond, roundTripMs);
     const count = Math.max(2, Math.ceil((20 * bytesPerSecond) / MIB));
-    for (let i = 0; i < count; i++) sender.sendUpdate(frameOf(replyOf(2, MIB)));
+    for (let i = 0; i < count; i++) sender.sendUpdate(encodeReplyFrame(replyOf(2, MIB)));
     assert.ok(sender.isCongested);
     runUntil(() => now() === 10_000);
-    sender.sendAnswer(frameOf(replyOf(1, 10)), () => {});
+    sender.sendAnswer(encodeReplyFrame(replyOf(1, 10)), () => {});
     const tookMs = runUntil(() => arrived.some((reply) => "id" in reply && reply.id === 1));
     assert.ok(tookMs < overtakesMs, `${tookMs} ms`);
     runUntil(() => arrived.length === count + 1);
@@ -87,8 +87,8 @@ test("replies of any size arrive whole, and in the order of their lane", () => {
     const all = replies.map(([isAnswer, bytes], i) => replyOf(2 * i + Number(isAnswer), bytes));
     const laneOf = (list: Reply[], lane: number) => list.filter((reply) => "id" in reply && reply.id % 2 === lane);
     for (const reply of all) {
-      if (laneOf([reply], 1).length > 0) sender.sendAnswer(frameOf(reply), () => {});
-      else sender.sendUpdate(frameOf(reply));
+      if (laneOf([reply], 1).length > 0) sender.sendAnswer(encodeReplyFrame(reply), () => {});
+      else sender.sendUpdate(encodeReplyFrame(reply));
     }
     runUntil(() => arrived.length === all.length);
     for (const lane of [0, 1]) assert.deepEqual(laneOf(arrived, lane), laneOf(all, lane));
@@ -98,7 +98,7 @@ test("replies of any size arrive whole, and in the order of their lane", () => {
 });
 
 test("a client that sends a large call is not silent, unless it never reads", () => {
-  const link = new ClientLink(createRealEnv(), () => {});
+  const link = new ClientLinkMonitor(createRealEnv(), () => {});
   let heartbeats = 0;
   for (; link.countHeartbeat(); heartbeats++) {
     link.beat();

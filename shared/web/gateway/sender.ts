@@ -3,15 +3,15 @@
  * overtake bytes that are already written to the socket, so replies wait here instead, in two queues called lanes. The
  * answers of calls have priority over the updates of watches and `follow`.
  *
- * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable link the client
- * and the server hear from each other between two heartbeats.
+ * Invariants: each lane keeps its order. No message is much larger than `REPLY_PART_BYTES`, so on any usable link the
+ * client and the server hear from each other between two heartbeats.
  */
 import type { Duplex } from "node:stream";
-import type { ClientLink } from "./client-link.js";
-import { type FrameWriter, frameOf, payloadOf } from "./frames.js";
+import type { ClientLinkMonitor } from "./client-link.js";
+import { encodeReplyFrame, type FrameWriter, framePayloadOf } from "./frames.js";
 
 /** A reply that is larger than this is sent in several `Part` messages. */
-export const PART_BYTES = 16 * 1024;
+export const REPLY_PART_BYTES = 16 * 1024;
 
 interface Lane {
   /** Identifies the lane in `Part` messages. */
@@ -24,15 +24,15 @@ interface Lane {
 }
 
 /** Queues the replies to one browser client, and writes them as fast as the client's link delivers them. */
-export class Sender {
-  readonly #link: ClientLink;
+export class ReplySender {
+  readonly #link: ClientLinkMonitor;
   readonly #frames: Pick<FrameWriter, "write">;
   readonly #socket: Pick<Duplex, "writableNeedDrain">;
   readonly #answers: Lane = { id: 0, waiting: [], bytes: 0, at: 0 };
   readonly #updates: Lane = { id: 1, waiting: [], bytes: 0, at: 0 };
   #onAnswerSent: (() => void) | undefined;
 
-  constructor(link: ClientLink, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
+  constructor(link: ClientLinkMonitor, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
     this.#link = link;
     this.#frames = frames;
     this.#socket = socket;
@@ -90,11 +90,11 @@ export class Sender {
     const [first] = lane.waiting;
     if (first === undefined) return false;
     let { frame } = first;
-    if (frame.length > PART_BYTES) {
+    if (frame.length > REPLY_PART_BYTES) {
       const { id, at } = lane;
-      const reply = payloadOf(frame);
-      const value = reply.subarray(at, at + PART_BYTES);
-      frame = frameOf({ kind: "part", lane: id, at, bytes: reply.length, value });
+      const reply = framePayloadOf(frame);
+      const value = reply.subarray(at, at + REPLY_PART_BYTES);
+      frame = encodeReplyFrame({ kind: "part", lane: id, at, bytes: reply.length, value });
       lane.at = (at + value.length) % reply.length;
     }
     this.#frames.write(frame);

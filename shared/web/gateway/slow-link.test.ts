@@ -7,7 +7,7 @@ import { collection, defineObject, type PageLimits } from "../../../nodehost/obj
 import { collect, pageOf, RawPage, socketsOf, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { Sender } from "./sender.js";
+import { ReplySender } from "./sender.js";
 
 const banned = new Set<string>();
 const Room = defineObject("room", {
@@ -89,7 +89,7 @@ test("answers of more than unreadBytes arrive on one connection, and their comma
 
 test("a dropped answer is fetched again, and a failure of that does not claim that the call never ran", async (t) => {
   const { page, line, release } = await serve(t, { unreadBytes: 1 });
-  const answerBytes = t.mock.getter(Sender.prototype, "answerBytes");
+  const answerBytes = t.mock.getter(ReplySender.prototype, "answerBytes");
   const first = page.object<Room>("room", "ahead").add(60_000);
   await eventually("the line is full", () => line.bytes > 32_000);
   const command = page.object<Room>("room", "command").add(60_000);

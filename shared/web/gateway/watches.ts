@@ -15,7 +15,7 @@ import type { Message } from "../../objects/message.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { decodeWatchAnswer } from "../../objects/watch-codec.js";
 import type { ServerSubscription } from "./outlet.js";
-import type { Context } from "./route.js";
+import type { GatewayContext } from "./route.js";
 
 interface Shared {
   readonly readers: Set<ServerSubscription>;
@@ -28,11 +28,11 @@ interface Shared {
 }
 
 /** Serves the watches of browser clients. Equal watches of one user share one watch on the hosts. */
-export class Watches {
-  readonly #context: Context;
+export class GatewayWatches {
+  readonly #context: GatewayContext;
   readonly #shared = new Map<string, Shared>();
 
-  constructor(context: Context) {
+  constructor(context: GatewayContext) {
     this.#context = context;
   }
 

@@ -11,8 +11,8 @@ import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import type { CursorRow } from "../../objects/follow.js";
 import { connect } from "../browser/index.js";
 import { type FollowResult, useConnection, useFollow, useWatch } from "./index.js";
-import { followSource } from "./sources.js";
-import { snapshotOf, subscribe } from "./stores.js";
+import { createFollowSource } from "./sources.js";
+import { getStoreSnapshot, subscribeToStore } from "./stores.js";
 
 const banned = new Set(["eve"]);
 const Room = defineObject("room", {
@@ -73,15 +73,15 @@ async function follow(t: TestContext, key: string, start: { after?: number; last
   t.after(() => attachment.close());
   let user = "ann";
   const page = pageOf(t, url, "", { WebSocket: socketsOf(() => user) });
-  const sourceOf = () => followSource((from) => page.follow("room", key, "messages", from), start);
-  t.after(subscribe(page, "id", sourceOf, () => {}));
+  const sourceOf = () => createFollowSource((from) => page.follow("room", key, "messages", from), start);
+  t.after(subscribeToStore(page, "id", sourceOf, () => {}));
   const shown = (): string => {
-    const { rows = [], error } = (snapshotOf(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
+    const { rows = [], error } = (getStoreSnapshot(page, "id") ?? {}) as Partial<FollowResult<CursorRow>>;
     return [...rows.map(({ value }) => value), ...(error === undefined ? [] : [error.code])].join();
   };
   return {
     attachment,
-    snapshot: () => snapshotOf(page, "id"),
+    snapshot: () => getStoreSnapshot(page, "id"),
     room: drumline.object(Room, key),
     shows: (expected: string) => eventually(`it shows "${expected}"`, () => shown() === expected),
     logIn(name: string): void {

@@ -7,14 +7,20 @@
 "use client";
 
 import { useCallback, useMemo, useSyncExternalStore } from "react";
-import { invalid } from "../../input/arguments.js";
+import { invalidArgument } from "../../input/arguments.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/definition.js";
 import type { CollectionName, FollowedRow } from "../../objects/follow.js";
 import type { BrowserClient, ConnectionState } from "../browser/index.js";
-import { ORIGIN, type Origin } from "../browser/internals.js";
-import { encode } from "../browser/values.js";
-import { followSource, NO_ROWS, NO_VALUE, type Source, watchSource } from "./sources.js";
-import { snapshotOf, subscribe, userOf } from "./stores.js";
+import { HANDLE_IDENTITY, type HandleIdentity } from "../browser/internals.js";
+import { encodeBrowserValue } from "../browser/values.js";
+import {
+  createFollowSource,
+  createWatchSource,
+  EMPTY_FOLLOW_RESULT,
+  EMPTY_WATCH_RESULT,
+  type HookDataSource,
+} from "./sources.js";
+import { getStoreSnapshot, loggedInUserOf, subscribeToStore } from "./stores.js";
 
 /** What `useWatch` returns. */
 export interface WatchResult<Value> {
@@ -82,22 +88,28 @@ export function useWatch<Definition extends ObjectDefinition, Name extends keyof
   query: Name,
   ...args: QueryOf<Definition, Name>["args"]
 ): WatchResult<QueryOf<Definition, Name>["answer"]> {
-  return useStore(handle === undefined ? undefined : watchOf(handle, query, args), NO_VALUE);
+  return useStore(handle === undefined ? undefined : watchOf(handle, query, args), EMPTY_WATCH_RESULT);
 }
 
 /** What a hook reads. Hooks with the same client and id share a store. */
 interface Target {
   readonly client: BrowserClient;
   readonly id: string;
-  sourceOf(): Source;
+  sourceOf(): HookDataSource;
 }
 
 function watchOf(handle: object, query: string, args: readonly unknown[]): Target {
   const { client, type, key } = originOf(handle, "useWatch");
-  const id = JSON.stringify(["watch", type, key, query, encode(args, `the arguments of ${type}.${query}`).join()]);
+  const id = JSON.stringify([
+    "watch",
+    type,
+    key,
+    query,
+    encodeBrowserValue(args, `the arguments of ${type}.${query}`).join(),
+  ]);
   // Create a new handle without the caller's signal, because other components may share the watch.
   const watch = () => (client.object(type, key) as unknown as Watchable).watch(query, ...args);
-  return { client, id, sourceOf: () => watchSource(watch) };
+  return { client, id, sourceOf: () => createWatchSource(watch) };
 }
 
 interface Watchable {
@@ -128,7 +140,7 @@ export function useFollow<Definition extends ObjectDefinition, Name extends Coll
   collection: Name,
   options: UseFollowOptions = {},
 ): FollowResult<FollowedRow<Definition, Name>> {
-  return useStore(handle === undefined ? undefined : followOf(handle, collection, options), NO_ROWS);
+  return useStore(handle === undefined ? undefined : followOf(handle, collection, options), EMPTY_FOLLOW_RESULT);
 }
 
 function followOf(handle: object, collection: string, options: UseFollowOptions): Target {
@@ -136,11 +148,11 @@ function followOf(handle: object, collection: string, options: UseFollowOptions)
   const { after, last, ...others } = options;
   const [other] = Object.keys(others);
   if (typeof options !== "object" || other !== undefined) {
-    throw invalid(`useFollow has the option ${other ?? options}, expected { after } or { last }`);
+    throw invalidArgument(`useFollow has the option ${other ?? options}, expected { after } or { last }`);
   }
   const id = JSON.stringify(["follow", type, key, collection, { after, last }]);
   const follow = (start: UseFollowOptions) => client.follow(type, key, String(collection), start);
-  return { client, id, sourceOf: () => followSource(follow, { after, last }) };
+  return { client, id, sourceOf: () => createFollowSource(follow, { after, last }) };
 }
 
 /**
@@ -161,7 +173,7 @@ function followOf(handle: object, collection: string, options: UseFollowOptions)
  */
 export function useConnection(client: BrowserClient): ConnectionStatus {
   if (typeof client?.onChange !== "function") {
-    throw invalid("useConnection needs the client that connect of drumline/browser returns");
+    throw invalidArgument("useConnection needs the client that connect of drumline/browser returns");
   }
   const onChange = useCallback((listener: () => void) => client.onChange(listener), [client]);
   // The third argument of `useSyncExternalStore` returns the value for server-side rendering. The first render in the
@@ -178,7 +190,7 @@ export function useConnection(client: BrowserClient): ConnectionStatus {
   );
   const caller = useSyncExternalStore(
     onChange,
-    () => userOf(client),
+    () => loggedInUserOf(client),
     () => undefined,
   );
   return useMemo(() => ({ state, reason, caller }), [state, reason, caller]);
@@ -187,18 +199,19 @@ export function useConnection(client: BrowserClient): ConnectionStatus {
 function useStore<Result>(target: Target | undefined, empty: Result): Result {
   // biome-ignore lint/correctness/useExhaustiveDependencies: the id says everything that `sourceOf` depends on.
   const onChange = useCallback(
-    (listener: () => void) => (target ? subscribe(target.client, target.id, target.sourceOf, listener) : () => {}),
+    (listener: () => void) =>
+      target ? subscribeToStore(target.client, target.id, target.sourceOf, listener) : () => {},
     [target?.client, target?.id],
   );
   return useSyncExternalStore(
     onChange,
-    () => (target && (snapshotOf(target.client, target.id) as Result | undefined)) ?? empty,
+    () => (target && (getStoreSnapshot(target.client, target.id) as Result | undefined)) ?? empty,
     () => empty,
   );
 }
 
-function originOf(handle: object, hook: string): Origin<BrowserClient> {
-  const origin: Origin<BrowserClient> | undefined = Object(handle)[ORIGIN];
+function originOf(handle: object, hook: string): HandleIdentity<BrowserClient> {
+  const origin: HandleIdentity<BrowserClient> | undefined = Object(handle)[HANDLE_IDENTITY];
   if (origin !== undefined) return origin;
-  throw invalid(`${hook} needs a handle from object(type, key) of a client of drumline/browser, or undefined`);
+  throw invalidArgument(`${hook} needs a handle from object(type, key) of a client of drumline/browser, or undefined`);
 }

@@ -12,8 +12,8 @@ import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { seedsOf } from "../../../test/kit/volume.js";
 import type { ObjectDefinition } from "../../objects/definition.js";
 import { type BrowserClient, connect, isRefusal } from "../browser/index.js";
-import type { FollowRequest, Reply, Request, WatchRequest } from "../browser/protocol.js";
-import { decode, encode } from "../browser/values.js";
+import type { BrowserRequest, FollowRequest, Reply, WatchRequest } from "../browser/protocol.js";
+import { decodeBrowserValue, encodeBrowserValue } from "../browser/values.js";
 import { useConnection, useFollow, useWatch } from "./index.js";
 
 type Room = ObjectDefinition<object, { who(context: never): string }, { label(): string }>;
@@ -76,7 +76,7 @@ class Socket extends EventTarget {
   }
 
   send(data: Uint8Array): void {
-    const request = decode(data) as Request;
+    const request = decodeBrowserValue(data) as BrowserRequest;
     if (request.kind === "stop") for (const ids of [this.#watches, this.#newest]) ids.delete(request.id);
     else if (request.kind === "call") this.#answer(request.id, this.#user);
     else if (request.kind === "watch" || request.kind === "follow") this.#open(request);
@@ -105,7 +105,7 @@ class Socket extends EventTarget {
   }
 
   #answer(id: number, value: unknown, refusal?: string): void {
-    this.#replies.push({ kind: "answer", id, value: encode(value), refusal });
+    this.#replies.push({ kind: "answer", id, value: encodeBrowserValue(value), refusal });
   }
 
   /** Every value names its user, so a render can tell whose it is. */
@@ -121,8 +121,8 @@ class Socket extends EventTarget {
       } else if (sent !== upTo && request.kind === "watch") this.#answer(id, `${user} ${upTo}`);
       else if (sent !== upTo && request.kind === "follow") {
         const after = sent ?? (request.last === undefined ? request.after : upTo);
-        const rows = keysOf(after, upTo).map((key) => [key, encode(`${user} ${key}`)]);
-        this.#replies.push({ kind: "rows", id, born: 1, upTo, value: encode(rows) });
+        const rows = keysOf(after, upTo).map((key) => [key, encodeBrowserValue(`${user} ${key}`)]);
+        this.#replies.push({ kind: "rows", id, born: 1, upTo, value: encodeBrowserValue(rows) });
       }
       watch.sent = upTo;
     }
@@ -143,7 +143,7 @@ class Socket extends EventTarget {
         if (reply.kind === "rows" && hook.endsWith("new") && !model.begins.has(hook))
           model.begins.set(hook, reply.upTo);
       }
-      this.dispatchEvent(Object.assign(new Event("message"), { data: encode(reply) }));
+      this.dispatchEvent(Object.assign(new Event("message"), { data: encodeBrowserValue(reply) }));
     }
   }
 

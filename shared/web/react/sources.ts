@@ -4,15 +4,15 @@ import type { CursorRow, FollowOptions } from "../../objects/follow.js";
 import { ON_POSITION, type PositionListener } from "../browser/internals.js";
 
 /** What `useWatch` returns while it has nothing to show. */
-export const NO_VALUE = Object.freeze({ value: undefined, error: undefined });
+export const EMPTY_WATCH_RESULT = Object.freeze({ value: undefined, error: undefined });
 /** What `useFollow` returns while it has nothing to show. */
-export const NO_ROWS = Object.freeze({ rows: Object.freeze([]), error: undefined });
+export const EMPTY_FOLLOW_RESULT = Object.freeze({ rows: Object.freeze([]), error: undefined });
 
 /**
  * The part of a store that differs between a watch and `follow`. A source opens iterators ("loops") over the server's
  * replies, and remembers what those iterators have delivered.
  */
-export interface Source {
+export interface HookDataSource {
   /** The result of a hook that has nothing to show. */
   readonly empty: object;
   /**
@@ -29,11 +29,11 @@ export interface Source {
 
 type Start = Pick<FollowOptions<number | string>, "after" | "last">;
 
-/** Returns the `Source` for `useWatch`, which keeps the newest answer. */
-export function watchSource(open: () => ObjectWatch<unknown>): Source {
+/** Returns the `HookDataSource` for `useWatch`, which keeps the newest answer. */
+export function createWatchSource(open: () => ObjectWatch<unknown>): HookDataSource {
   let value: unknown;
   return {
-    empty: NO_VALUE,
+    empty: EMPTY_WATCH_RESULT,
     open,
     add(answer) {
       value = answer;
@@ -43,14 +43,14 @@ export function watchSource(open: () => ObjectWatch<unknown>): Source {
   };
 }
 
-/** Returns the `Source` for `useFollow`, which keeps all rows so far and the position at which to resume. */
-export function followSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): Source {
+/** Returns the `HookDataSource` for `useFollow`, which keeps all rows so far and the position at which to resume. */
+export function createFollowSource(follow: (start: Start) => ObjectWatch<unknown>, start: Start): HookDataSource {
   const rows: CursorRow[] = [];
   // The position is tracked separately from the rows, because with the option `last` it is known before any row has
   // arrived.
   let position = start;
   return {
-    empty: NO_ROWS,
+    empty: EMPTY_FOLLOW_RESULT,
     open(onAccepted) {
       const loop: ObjectWatch<unknown> & PositionListener = follow(position);
       loop[ON_POSITION] = (after) => {

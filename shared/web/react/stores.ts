@@ -14,8 +14,8 @@ import { isRefusal } from "../../objects/refusal.js";
 import type { BrowserClient } from "../browser/index.js";
 import { IS_LOGGED_OUT } from "../browser/internals.js";
 import { jittered } from "../browser/link.js";
-import { encode } from "../browser/values.js";
-import type { Source } from "./sources.js";
+import { encodeBrowserValue } from "../browser/values.js";
+import type { HookDataSource } from "./sources.js";
 
 const RETRY_MS = 500;
 /**
@@ -28,7 +28,7 @@ const RETRY_GAP_MS = 200;
 /**
  * These errors are not retried on the same connection, where a retry would fail in the same way. The store tries again
  * when a new connection opens or the user changes. The exception is a `follow` without `after`, which starts over
- * immediately on DL_ERR_OBJECT_REPLACED (see `Source.isOutdatedBy`).
+ * immediately on DL_ERR_OBJECT_REPLACED (see `HookDataSource.isOutdatedBy`).
  */
 const FINAL: readonly ErrorCode[] = ["DL_ERR_INVALID_ARGUMENT", "DL_ERR_OBJECT_REPLACED", "DL_ERR_NOT_LOGGED_IN"];
 
@@ -42,12 +42,12 @@ type Client = BrowserClient & { [STORES]?: PageStores };
 type Timer = ReturnType<typeof setTimeout>;
 
 /** The name of the user who is logged in. A lost connection does not end a login, but the state `refused` does. */
-export function userOf(client: BrowserClient): string | undefined {
+export function loggedInUserOf(client: BrowserClient): string | undefined {
   return client.state === "refused" || Reflect.get(client, IS_LOGGED_OUT) ? undefined : client.caller;
 }
 
 /** Returns what the hooks with this id render, or undefined while there is nothing to show. */
-export function snapshotOf(client: Client, id: string): object | undefined {
+export function getStoreSnapshot(client: Client, id: string): object | undefined {
   return client[STORES]?.byId.get(id)?.snapshot;
 }
 
@@ -55,7 +55,12 @@ export function snapshotOf(client: Client, id: string): object | undefined {
  * Subscribes a component to the store with this id, and creates the store if necessary. Returns the function that ends
  * the subscription.
  */
-export function subscribe(client: Client, id: string, sourceOf: () => Source, listener: () => void): () => void {
+export function subscribeToStore(
+  client: Client,
+  id: string,
+  sourceOf: () => HookDataSource,
+  listener: () => void,
+): () => void {
   client[STORES] ??= new PageStores();
   const stores = client[STORES];
   const store = stores.byId.get(id) ?? new Store(client, stores.retries, sourceOf);
@@ -136,9 +141,9 @@ class Store {
   readonly listeners = new Set<() => void>();
   readonly #client: BrowserClient;
   readonly #retries: RetryQueue;
-  readonly #sourceOf: () => Source;
+  readonly #sourceOf: () => HookDataSource;
   readonly #stopListening: () => void;
-  #source: Source;
+  #source: HookDataSource;
   #snapshot: object | undefined;
   /** The user who was logged in at the last change of the connection. */
   #user: string | undefined;
@@ -152,12 +157,12 @@ class Store {
   #pause: Timer | undefined;
   #publishing: Timer | undefined;
 
-  constructor(client: BrowserClient, retries: RetryQueue, sourceOf: () => Source) {
+  constructor(client: BrowserClient, retries: RetryQueue, sourceOf: () => HookDataSource) {
     this.#client = client;
     this.#retries = retries;
     this.#sourceOf = sourceOf;
     this.#source = sourceOf();
-    this.#user = userOf(client);
+    this.#user = loggedInUserOf(client);
     this.#owner = this.#user;
     this.#stopListening = client.onChange(() => this.#onConnection());
   }
@@ -167,7 +172,7 @@ class Store {
    * its listeners one by one, so React may render for the next user before this store knows of the change.
    */
   get snapshot(): object | undefined {
-    return this.#user === userOf(this.#client) ? this.#snapshot : undefined;
+    return this.#user === loggedInUserOf(this.#client) ? this.#snapshot : undefined;
   }
 
   /**
@@ -186,7 +191,7 @@ class Store {
   }
 
   #onConnection(): void {
-    const user = userOf(this.#client);
+    const user = loggedInUserOf(this.#client);
     const hasChanged = user !== this.#user;
     const isAnotherUser = user !== undefined && user !== (this.#owner ?? user);
     this.#user = user;
@@ -277,5 +282,5 @@ class Store {
 
 /** Returns a string that is equal for two errors that a component cannot tell apart. */
 function textOf(error: Error): string {
-  return `${error} ${isRefusal(error) ? encode(error.data) : ""}`;
+  return `${error} ${isRefusal(error) ? encodeBrowserValue(error.data) : ""}`;
 }

@@ -9,7 +9,7 @@ import type { App, NodeHost } from "../../../nodehost/index.js";
 import { envOf } from "../../../nodehost/objects/host.js";
 import { objectCalls } from "../../../nodehost/objects.js";
 import type { Transport } from "../../../nodehost/transport/port.js";
-import { MESSAGE_DELAY_MS } from "../../../nodehost/transport/tcp-transport.js";
+import { MESSAGE_BATCH_DELAY_MAX_MS } from "../../../nodehost/transport/tcp-transport.js";
 import { Access } from "../../../shared/access/index.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient } from "../../../shared/client/index.js";
@@ -157,7 +157,7 @@ function holdNotices(transport: Transport, { timers }: Env): void {
       send(target, message);
       return;
     }
-    if (held.size === 0) timers.after(MESSAGE_DELAY_MS, releaseAll);
+    if (held.size === 0) timers.after(MESSAGE_BATCH_DELAY_MAX_MS, releaseAll);
     held.set(target, [...(held.get(target) ?? []), message]);
   };
 }

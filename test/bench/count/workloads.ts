@@ -4,8 +4,8 @@ import { type App, noOpSession } from "../../../nodehost/index.js";
 import { defineObject, objectApp } from "../../../nodehost/objects.js";
 import { CallIdAllocator } from "../../../shared/client/objects/call-ids.js";
 import { Route } from "../../../shared/client/objects/route.js";
-import { slotOf } from "../../../shared/codec/slots.js";
-import { type HandleTransport, handleOf } from "../../../shared/objects/handle.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
+import { createObjectHandle, type HandleTransport } from "../../../shared/objects/handle.js";
 import { ACCOUNTS } from "../accounts/plan.js";
 import { payloadPool } from "../load/slots.js";
 import { ConcurrentSlots } from "../ours/machine.js";
@@ -71,10 +71,11 @@ async function deposits(): Promise<{ deployment: Deployment; call: Call }> {
   const route = new Route(deployment.connect(), TIMEOUT_MS);
   const ids = new CallIdAllocator(deployment.cluster.env.wallClockMs, deployment.cluster.env.now);
   const transport: HandleTransport = {
-    call: (message) => route.command(ids, 1 + (slotOf(message.key) % KEYSPACE_SHARDS), message),
+    call: (message) => route.command(ids, 1 + (hashKeyToSlot(message.key) % KEYSPACE_SHARDS), message),
     watch: () => assert.fail("nothing is watched"),
   };
-  const call: Call = (_, n) => handleOf<typeof Account>("account", `a${(n * STRIDE) % ACCOUNTS}`, transport).deposit(1);
+  const call: Call = (_, n) =>
+    createObjectHandle<typeof Account>("account", `a${(n * STRIDE) % ACCOUNTS}`, transport).deposit(1);
   return { deployment, call };
 }
 

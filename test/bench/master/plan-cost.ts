@@ -3,15 +3,15 @@
  * and when a host dies. Run `node dist/test/bench/master/plan-cost.js [hosts] [shards]` after `npm run build`; it
  * prints a line per case with the CPU time of its plans.
  */
-import { applyBytes, encodeCommand, MasterState } from "../../../master/db/index.js";
-import { deriveTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
+import { applyEncodedMasterCommand, encodeMasterCommand, MasterState } from "../../../master/db/index.js";
+import { deriveDetectorTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
 import {
   DirtyShards,
   derivePlanConfig,
-  NO_MEMORY,
+  EMPTY_PLAN_MEMORY,
   type Plan,
   type PlanMemory,
-  planIncrementally,
+  runPlanningPassInSteps,
 } from "../../../master/plan/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
@@ -35,7 +35,7 @@ class Planner {
   readonly #size: Size;
   readonly #world = new VirtualWorld(1);
   readonly #state = new MasterState();
-  readonly #timing = deriveTiming(DOWN_AFTER_MS);
+  readonly #timing = deriveDetectorTiming(DOWN_AFTER_MS);
   readonly #config = derivePlanConfig(this.#timing);
   readonly #detector = new FailureDetector(this.#timing, 0);
   readonly #reports = new ReportStore(this.#timing.reportIntervalMs, (id) => this.#state.shards.get(id));
@@ -44,13 +44,14 @@ class Planner {
   readonly #hosts: readonly SimHost[];
   /** Last report of each host, without the rows of its replicas. */
   readonly #heads: NodeHostInfo[] = [];
-  #memory: PlanMemory = NO_MEMORY;
+  #memory: PlanMemory = EMPTY_PLAN_MEMORY;
   #sequence = 0;
   #bereaved: Set<number> = new Set();
 
   constructor(size: Size) {
     this.#size = size;
-    for (const command of fillCommands(size, WALL_CLOCK_MS)) applyBytes(this.#state, encodeCommand(command));
+    for (const command of fillCommands(size, WALL_CLOCK_MS))
+      applyEncodedMasterCommand(this.#state, encodeMasterCommand(command));
     const shardsOf = Array.from({ length: size.hosts }, (): number[] => []);
     for (let id = 1; id <= size.shards; id++) for (const host of hostsOf(size, id)) shardsOf[host]?.push(id);
     const { env } = this.#world.hostEnv(silentLogger);
@@ -93,7 +94,7 @@ class Planner {
     for (const action of plan.actions) {
       if (action.kind !== "commit") continue;
       if (action.command.kind === "openOperation") opened += 1;
-      applyBytes(this.#state, encodeCommand(action.command));
+      applyEncodedMasterCommand(this.#state, encodeMasterCommand(action.command));
     }
     return { cpuMs: (user + system) / 1_000, sliceMs, opened };
   }
@@ -105,7 +106,7 @@ class Planner {
     const seen = { db: this.#state.view(), detector: this.#detector.view(), reports: this.#reports };
     const view = { ...seen, ...fence, config: this.#config, memory: this.#memory, refusals: new Map(), wallClockMs };
     const shardsToCheck = this.#dirtyShards.shardsToCheck(view, this.#reports.takeChanged());
-    const slices = planIncrementally(
+    const slices = runPlanningPassInSteps(
       { ...view, shardsToCheck, waiting: this.#dirtyShards.waiting },
       view.detector.effectiveMs,
       1,

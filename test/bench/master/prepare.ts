@@ -3,8 +3,8 @@
  * masters in this process write them, with the commands that hosts and operators would cause.
  */
 import { join } from "node:path";
-import type { Command, ShardToAdopt } from "../../../master/db/index.js";
-import { type MasterMember, Store } from "../../../master/members/index.js";
+import type { MasterCommand, ShardToAdopt } from "../../../master/db/index.js";
+import { type MasterMember, MasterStore } from "../../../master/members/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { eventually } from "../../kit/wait.js";
 import { APP, DEPLOYMENT, membershipOf, type Size } from "./layout.js";
@@ -37,7 +37,7 @@ export async function prepareMasters(directory: string, ports: readonly number[]
   };
   const known = async () => undefined;
   const stores = await Promise.all(
-    masters.map(({ raftAddress, dataDir }) => Store.open({ ...options, known, raftAddress, dataDir })),
+    masters.map(({ raftAddress, dataDir }) => MasterStore.open({ ...options, known, raftAddress, dataDir })),
   );
   try {
     const leader = await eventually("a master leads", () => stores.find((store) => store.leadership().leading));
@@ -52,12 +52,12 @@ export async function prepareMasters(directory: string, ports: readonly number[]
   return masters;
 }
 
-async function fill(leader: Store, size: Size): Promise<void> {
+async function fill(leader: MasterStore, size: Size): Promise<void> {
   for (const command of fillCommands(size, Date.now())) await leader.commit(command);
 }
 
 /** The commands that register all shards in shard 0. */
-export function* fillCommands(size: Size, atMs: number): Generator<Command> {
+export function* fillCommands(size: Size, atMs: number): Generator<MasterCommand> {
   yield { kind: "initDeployment", deploymentId: DEPLOYMENT, atMs };
   const sizes = { voters: 3, nonVotings: 0, witnesses: 0 };
   const spec = { name: "", app: APP, ...sizes, placement: [], settings: SETTINGS, region: "" };

@@ -2,13 +2,18 @@
  * A simulated host: reports through the real master client what a host with that many replicas would report. Its
  * replicas are only rows. When another host dies, they report it as missing, and followers take over from its leaders.
  */
-import { MasterAgent } from "../../../nodehost/agent/agent.js";
+import { HostAgent } from "../../../nodehost/agent/agent.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
 import type { IMasterClient } from "../../../nodehost/api/imaster-client.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
-import { type ClusterInfo, CONTROL_LEVEL, type HostRequest, type NodeHostInfo } from "../../../shared/types/control.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import {
+  type ClusterInfo,
+  HOST_REQUEST_LEVEL,
+  type HostRequest,
+  type NodeHostInfo,
+} from "../../../shared/types/control.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { VERSION } from "../../../shared/version.js";
 import {
@@ -43,7 +48,7 @@ export interface SimHostOptions {
 export class SimHost {
   readonly #options: SimHostOptions;
   readonly #rows: ClusterInfo[];
-  readonly #agent: MasterAgent;
+  readonly #agent: HostAgent;
   readonly #client: IMasterClient;
   /**
    * Positions in `#rows` of shards with a member on a dead host, and the number of deaths for which they were computed.
@@ -91,7 +96,7 @@ export class SimHost {
       sendNodeHostInfo,
     };
     const info = async (sequence: number): Promise<NodeHostInfo> => this.infoNow(sequence);
-    this.#agent = new MasterAgent({ client: mortal, url: "", env, reportIntervalMs, info });
+    this.#agent = new HostAgent({ client: mortal, url: "", env, reportIntervalMs, info });
   }
 
   start(): void {
@@ -187,9 +192,9 @@ export class SimHost {
       directoryFault: "",
       recoveredSequence: 0,
       durableSequence: 0,
-      controlLevel: CONTROL_LEVEL,
+      controlLevel: HOST_REQUEST_LEVEL,
       version: VERSION,
-      featureLevel: FEATURE_LEVEL,
+      featureLevel: FEATURE_LEVEL_MAX,
       load: {
         replicas: clusterInfo.length,
         leaders: clusterInfo.filter((row) => row.isLeader).length,

@@ -3,7 +3,7 @@
  * its scheduled time. They find the leaders with ShardRegistry and ShardClient, as an application does.
  */
 import type { Histogram } from "hdr-histogram-js";
-import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText, KvStatus } from "../../../nodehost/apps/index.js";
 import { ShardClient, type ShardRegistry } from "../../../shared/client/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { newHistogram } from "../load/meter.js";
@@ -13,7 +13,7 @@ const ATTEMPT_MS = 5_000;
 const PAUSE_MS = 50;
 const GIVE_UP_MS = 30_000;
 const VALUE = new Uint8Array(128).fill(120);
-const KEY = kvBytes("client");
+const KEY = encodeKvText("client");
 
 interface Shard {
   readonly shardId: number;

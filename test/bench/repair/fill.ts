@@ -1,7 +1,7 @@
 /** Fills each shard with data in values of 4 KiB, then takes a snapshot on every replica and compacts the log. */
 
 import type { HostInfoFetcher } from "../../../deploy/cli/demo/demo-verify.js";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import type { HostClient } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import { insist } from "../../kit/wait.js";
@@ -42,7 +42,7 @@ async function put(host: HostClient, shardId: number, count: number): Promise<vo
   for (let first = 0; first < count; first += BATCH) {
     const commands = Array.from({ length: Math.min(BATCH, count - first) }, (_, i) => {
       const value = new Uint8Array(VALUE_BYTES).fill((first + i) % 251);
-      return encodeKvCommand({ op: "put", key: kvBytes(`data ${first + i}`), value });
+      return encodeKvCommand({ op: "put", key: encodeKvText(`data ${first + i}`), value });
     });
     await insist(() => host.proposeBatch(shardId, commands));
   }

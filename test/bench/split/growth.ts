@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { connect, type ObjectClient } from "../../../nodehost/objects.js";
 import type { MasterClient } from "../../../shared/client/index.js";
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { application, serverVariablesOf } from "../accounts/drumline-servers.js";
 import { aligned, shown } from "../accounts/report.js";
@@ -77,7 +77,7 @@ async function grow(control: MasterClient, client: ObjectClient, accounts: numbe
   const caller = async (): Promise<void> => {
     while (created < accounts) {
       const key = `a${created++}`;
-      const [slot, beganMs] = [slotOf(key), performance.now()];
+      const [slot, beganMs] = [hashKeyToSlot(key), performance.now()];
       const shard = live.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot);
       const account = client.object("account", key) as unknown as { deposit(amount: number): Promise<number> };
       assert.equal(await account.deposit(1), 1);

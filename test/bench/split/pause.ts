@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { connect, type ObjectClient } from "../../../nodehost/objects.js";
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import { appNameForStorage, type ObjectStorage } from "../../../shared/types/storage.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf } from "../accounts/drumline-driver.js";
@@ -128,7 +128,7 @@ async function splitUnderCalls({ control }: LocalCluster, client: ObjectClient, 
 
 function* keysIn(range: { readonly firstSlot: number; readonly lastSlot: number }): Generator<string, never> {
   for (let number = 0; ; number++) {
-    const slot = slotOf(`p${number}`);
+    const slot = hashKeyToSlot(`p${number}`);
     if (slot >= range.firstSlot && slot <= range.lastSlot) yield `p${number}`;
   }
 }

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { cpSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/kv/kv-codec.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/kv/kv-codec.js";
 import { KvDisk } from "../../../nodehost/apps/kv-disk/kv-disk.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { Hosts, KV, SHARD } from "../../kit/hosts.js";
@@ -156,7 +156,11 @@ async function machineDirectory(t: TestContext): Promise<string> {
   const machine = new KvDisk(directory);
   await machine.open();
   const command = (i: number): Uint8Array =>
-    encodeKvCommand({ op: "put", key: kvBytes(`key-${i}`), value: kvBytes("v".repeat(i % 7 === 0 ? 5_000 : 200)) });
+    encodeKvCommand({
+      op: "put",
+      key: encodeKvText(`key-${i}`),
+      value: encodeKvText("v".repeat(i % 7 === 0 ? 5_000 : 200)),
+    });
   for (let from = 1; from <= 60; from += 20) {
     await machine.update(Array.from({ length: 20 }, (_, i) => ({ index: from + i, cmd: command(from + i) })));
     await machine.sync();

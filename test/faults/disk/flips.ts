@@ -19,7 +19,13 @@ import {
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { FrameKind, FrameParser, FramePart, frameLayout, segmentSeed } from "../../../nodehost/logdb/wal-format.js";
+import {
+  FrameHeaderCopy,
+  FrameKind,
+  FrameParser,
+  frameLayout,
+  segmentChecksumSeed,
+} from "../../../nodehost/logdb/wal-format.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import type { Opened, OpenMode } from "./flip-opener.js";
 
@@ -70,12 +76,12 @@ export function liveRecords(
   dataSetId: string,
   isRemoved: (key: { readonly shardId: number; readonly replicaId: number }) => boolean,
 ): Range[] {
-  const segment = { id: 1, generation: 1, seed: segmentSeed(crc32, dataSetId, 1, 1) };
+  const segment = { id: 1, generation: 1, seed: segmentChecksumSeed(crc32, dataSetId, 1, 1) };
   const parser = new FrameParser(bytes, segment, crc32);
   const live: Range[] = [];
   for (let block = 0; block < parser.blockCount; block++) {
     const header = parser.header(block);
-    if (header?.part !== FramePart.Head || header.kind !== FrameKind.Data) continue;
+    if (header?.part !== FrameHeaderCopy.Head || header.kind !== FrameKind.Data) continue;
     const toc = parser.toc(header) ?? [];
     if (toc.every(isRemoved)) continue;
     const from = block * 4096 + frameLayout(header.recordCount, header.bodyBytes).bodyOffset;

@@ -7,19 +7,25 @@
  */
 import type { LogUpdate } from "../../../nodehost/logdb/port.js";
 import {
+  FrameHeaderCopy,
   FrameKind,
   FrameParser,
-  FramePart,
   frameLayout,
-  segmentSeed,
+  segmentChecksumSeed,
   WAL_BLOCK_BYTES,
 } from "../../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { createSnapshotStore, type SnapshotStore } from "../../../nodehost/rsm/index.js";
-import { LogModel, logText, seededRandomFunction, settle, Workload } from "../../../nodehost/testkit/logdb/support.js";
+import {
+  dumpLogDb,
+  LogModel,
+  LogUpdateGenerator,
+  runPendingCallbacks,
+  seededRandomFunction,
+} from "../../../nodehost/testkit/logdb/support.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import { Machine } from "../../kit/logdb/log-machine.js";
 
@@ -57,7 +63,7 @@ interface Script {
 async function runScript(seed: number, machine: Machine, steps: number): Promise<Script> {
   const random = seededRandomFunction(seed);
   const model = new LogModel();
-  const workload = new Workload(random, model, COMMAND_BYTES_MAX);
+  const workload = new LogUpdateGenerator(random, model, COMMAND_BYTES_MAX);
   const script: Script = { machine, texts: [model.text()], acknowledged: 0 };
   const work = async (): Promise<void> => {
     const db = await machine.open();
@@ -73,7 +79,7 @@ async function runScript(seed: number, machine: Machine, steps: number): Promise
     }
     // Idles long enough to seal the last frame, but does not close the log.
     machine.idle();
-    await settle();
+    await runPendingCallbacks();
   };
   await Promise.race([work(), machine.stopped]);
   return script;
@@ -121,7 +127,7 @@ async function powerImage(seed: number): Promise<ImageResult> {
 async function problemOf({ machine, texts, acknowledged }: Script): Promise<string | undefined> {
   try {
     const db = await machine.open();
-    const text = await logText(db);
+    const text = await dumpLogDb(db);
     const found = texts.indexOf(text, acknowledged);
     if (found === -1) return `${acknowledged} acknowledged, found ${texts.indexOf(text)}:\n${text.slice(0, 600)}`;
     const { incomplete } = db.recovery();
@@ -159,7 +165,7 @@ async function rotImage(seed: number): Promise<ImageResult> {
   try {
     const where = await flipSomething(machine, random);
     const db = await machine.open();
-    const differing = differenceOf(expected, await logText(db));
+    const differing = differenceOf(expected, await dumpLogDb(db));
     if (differing.silent !== undefined) {
       return { ...rotten, problem: `${where}: silently ${differing.silent}`, noticed: false };
     }
@@ -197,7 +203,7 @@ function differenceOf(expected: string, found: string): Difference {
   return { silent: undefined, damaged: damaged.size > 0 };
 }
 
-/** Splits a text of `logText`: a line for each replica, and one that names the removed ones. */
+/** Splits a text of `dumpLogDb`: a line for each replica, and one that names the removed ones. */
 function partsOf(text: string): { readonly replicas: ReadonlyMap<string, string>; readonly removed: Set<string> } {
   const lines = text.split("\n");
   const removed = new Set(
@@ -230,7 +236,7 @@ async function flipSomething(machine: Machine, random: () => number): Promise<st
     const replica = `/snapshots/${replicas[Math.floor(random() * replicas.length)]}`;
     const names = await disk.list(replica);
     const path = `${replica}/${names[Math.floor(random() * names.length)]}/snapshot.dls`;
-    const at = Math.floor(random() * (await readWhole(disk, path)).length);
+    const at = Math.floor(random() * (await readWholeFile(disk, path)).length);
     disk.flip(path, at);
     return `${path} at ${at}`;
   }
@@ -248,11 +254,11 @@ async function newestFrame({ disk, checkpoints }: Machine): Promise<{ path: stri
   let newest = { path: "", from: 0, to: 0, sequence: 0 };
   for (const { id, generation } of row === undefined ? [] : decodeSegmentList(row).used) {
     const path = `/wal/${segmentFileName(id)}`;
-    const seed = segmentSeed(crc32, "set-1", id, generation);
-    const parser = new FrameParser(await readWhole(disk, path), { id, generation, seed }, crc32);
+    const seed = segmentChecksumSeed(crc32, "set-1", id, generation);
+    const parser = new FrameParser(await readWholeFile(disk, path), { id, generation, seed }, crc32);
     for (let block = 0; block < parser.blockCount; block++) {
       const header = parser.header(block);
-      if (header?.part !== FramePart.Head || header.kind !== FrameKind.Data) continue;
+      if (header?.part !== FrameHeaderCopy.Head || header.kind !== FrameKind.Data) continue;
       if (header.sequence <= newest.sequence) continue;
       const from = block * WAL_BLOCK_BYTES;
       const { bodyOffset } = frameLayout(header.recordCount, header.bodyBytes);

@@ -3,7 +3,7 @@
  * time, with success or a typed error; the host either keeps serving or stops and reports the reason once; and after
  * reopening with the content of its disk it has every acknowledged write and no refused one.
  */
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type App, type DataOptions, type NodeHost, noOpSession } from "../../../nodehost/index.js";
 import type { SimFault } from "../../../nodehost/testkit/files/sim-files.js";
 import { errorText, FatalStorageError, isOpError } from "../../../shared/errors.js";
@@ -255,7 +255,7 @@ export class IoRun {
   }
 
   async #get(key: string): Promise<string | undefined> {
-    const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+    const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
     const answer = await this.cluster.world.until(this.host.syncRead(SHARD, query, STEP));
     if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
     const { found, bytes } = decodeKvAnswer(answer);

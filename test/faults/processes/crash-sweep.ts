@@ -12,7 +12,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { SingleBar } from "cli-progress";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
-import { logText } from "../../../nodehost/testkit/logdb/support.js";
+import { dumpLogDb } from "../../../nodehost/testkit/logdb/support.js";
 import { errorText } from "../../../shared/errors.js";
 import { command, isProgram, positive, read, USAGE_CODE } from "../../command.js";
 import { missing } from "../../kit/needs.js";
@@ -127,7 +127,7 @@ async function crashAt({ directory, point, texts }: Crash, { seed, appends }: Sw
 async function check(directory: string, texts: readonly string[], acknowledged: number): Promise<void> {
   const db = await openScriptLog(directory);
   try {
-    const found = texts.indexOf(await logText(db), acknowledged);
+    const found = texts.indexOf(await dumpLogDb(db), acknowledged);
     // At most one append is in flight.
     assert.ok(found === acknowledged || found === acknowledged + 1, `found the state after ${found}`);
     assert.equal(db.recovery().incomplete, undefined);
@@ -143,11 +143,11 @@ async function checkWritable(db: WalLogDb, directory: string): Promise<void> {
   await db.append(
     present.map((key) => ({ ...key, hardState: { term: 99, vote: 1, commit: db.state(key)?.last ?? 0 } })),
   );
-  const text = await logText(db);
+  const text = await dumpLogDb(db);
   await db.close();
   const again = await openScriptLog(directory);
   try {
-    assert.equal(await logText(again), text);
+    assert.equal(await dumpLogDb(again), text);
   } finally {
     await again.close();
   }

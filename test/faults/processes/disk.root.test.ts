@@ -13,8 +13,8 @@ import {
   decodeKvAnswer,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   type KvAnswer,
-  kvBytes,
 } from "../../../nodehost/apps/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import { Cleanup, command } from "../../kit/cleanup.js";
@@ -197,7 +197,7 @@ class BigWriter {
   async put(): Promise<string | undefined> {
     this.#serial += 1;
     const key = `key-${this.#serial}`;
-    const cmd = encodeKvCommand({ op: "put", key: kvBytes(key), value: valueFor(key) });
+    const cmd = encodeKvCommand({ op: "put", key: encodeKvText(key), value: valueFor(key) });
     try {
       await this.#hosts.client(0).propose(SHARD, cmd, { timeoutMs: 2000 });
       this.acknowledged.push(key);
@@ -230,14 +230,14 @@ class BigWriter {
   }
 
   async #get(key: string): Promise<KvAnswer> {
-    const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+    const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
     const answer = await this.#hosts.client(0).read(SHARD, query, { timeoutMs: 5000 });
     return decodeKvAnswer(answer ?? new Uint8Array(1));
   }
 }
 
 function valueFor(key: string): Uint8Array {
-  return kvBytes(key.padEnd(VALUE_BYTES, "."));
+  return encodeKvText(key.padEnd(VALUE_BYTES, "."));
 }
 
 async function writesThrough(clients: Clients, hosts: readonly number[]): Promise<void> {

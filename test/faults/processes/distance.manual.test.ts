@@ -8,8 +8,8 @@ import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { connect as connectTls, createSecureContext } from "node:tls";
 import { LIMITS } from "../../../shared/limits.js";
-import { operationCall } from "../../../shared/objects/operations.js";
-import { CALLS } from "../../../shared/wire/index.js";
+import { encodeShardOperationCall } from "../../../shared/objects/operations.js";
+import { CALLS_STREAM_METHOD } from "../../../shared/wire/index.js";
 import { Archive, Ledger } from "../../kit/bulk-app.js";
 import { until } from "../../kit/callers.js";
 import { type LinkEnd, type Machines, withMachines } from "../../kit/machines.js";
@@ -161,9 +161,9 @@ test("a thousand clients that stop reading an export cost their host bounded mem
     const peakMiB = () => Math.round(leader.children().reduce((sum, pid) => sum + peakOf(pid), 0) / 1_024);
     const before = peakMiB();
     const rows = { type: "archive", key: archive, collection: "rows", after: undefined };
-    const { type, name, args } = operationCall(shardId, "rows", rows);
+    const { type, name, args } = encodeShardOperationCall(shardId, "rows", rows);
     const calls = Array.from({ length: 32 }, (_, i) => ({ id: i + 1, objectCall: { shardId, type, name, args } }));
-    const message = CALLS.requestSerialize({ calls });
+    const message = CALLS_STREAM_METHOD.requestSerialize({ calls });
     const head = Buffer.alloc(5);
     head.writeUInt32BE(message.length, 1);
     const [ca, cert, key] = Object.values(world.tls ?? {}).map((file) => readFileSync(file));
@@ -179,7 +179,11 @@ test("a thousand clients that stop reading an export cost their host bounded mem
       session.on("error", () => {});
       if (isFrozen) session.setLocalWindowSize(LIMITS.flowWindowBytes);
       t.after(() => socket.destroy());
-      const stream = session.request({ ":method": "POST", ":path": CALLS.path, "content-type": "application/grpc" });
+      const stream = session.request({
+        ":method": "POST",
+        ":path": CALLS_STREAM_METHOD.path,
+        "content-type": "application/grpc",
+      });
       stream.on("error", () => {}).write(Buffer.concat([head, message]));
       await once(stream, "response");
       if (isFrozen) freeze();

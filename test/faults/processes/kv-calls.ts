@@ -4,9 +4,9 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
+  encodeKvText,
   type KvCommand,
   KvStatus,
-  kvBytes,
 } from "../../../nodehost/apps/index.js";
 import type { ProposeAnswer } from "../../../shared/client/index.js";
 import type { KvInput, KvOutput } from "../../kit/linearizability/models.js";
@@ -25,7 +25,7 @@ export interface KvCaller {
 /** Rejects with the error of the client. */
 export async function askKv({ key, input }: Asked, caller: KvCaller): Promise<KvOutput> {
   if (input.op === "get") {
-    const data = await caller.read(encodeKvQuery({ op: "get", key: kvBytes(key) }));
+    const data = await caller.read(encodeKvQuery({ op: "get", key: encodeKvText(key) }));
     const { found, bytes } = decodeKvAnswer(data ?? new Uint8Array(1));
     return { op: "get", value: found ? text(bytes) : null };
   }
@@ -57,16 +57,16 @@ export function remember(seen: Map<string, string | null>, { key, input }: Asked
 }
 
 function commandOf(name: string, input: Exclude<KvInput, { op: "get" }>): KvCommand {
-  const key = kvBytes(name);
+  const key = encodeKvText(name);
   switch (input.op) {
     case "delete":
       return { op: "delete", key };
     case "cas": {
-      const expected = input.expected === null ? undefined : kvBytes(input.expected);
-      return { op: "compareAndSet", key, expected, value: kvBytes(input.value) };
+      const expected = input.expected === null ? undefined : encodeKvText(input.expected);
+      return { op: "compareAndSet", key, expected, value: encodeKvText(input.value) };
     }
     default:
-      return { op: input.op, key, value: kvBytes(input.value) };
+      return { op: input.op, key, value: encodeKvText(input.value) };
   }
 }
 

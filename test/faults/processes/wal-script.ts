@@ -10,7 +10,7 @@ import { lmdbCheckpointFactory } from "../../../nodehost/logdb/lmdb-checkpoint.j
 import type { LogUpdate } from "../../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
-import { LogModel, seededRandomFunction, Workload } from "../../../nodehost/testkit/logdb/support.js";
+import { LogModel, LogUpdateGenerator, seededRandomFunction } from "../../../nodehost/testkit/logdb/support.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 
@@ -40,7 +40,7 @@ export function openScriptLog(directory: string): Promise<WalLogDb> {
 /** The appends of a seed, and a model of the expected log after the appends made so far. */
 export function scriptOf(seed: number): { readonly model: LogModel; next(): readonly LogUpdate[] } {
   const model = new LogModel();
-  const workload = new Workload(seededRandomFunction(seed), model, COMMAND_BYTES_MAX);
+  const workload = new LogUpdateGenerator(seededRandomFunction(seed), model, COMMAND_BYTES_MAX);
   return {
     model,
     next: () => {

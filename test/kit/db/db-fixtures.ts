@@ -1,9 +1,9 @@
 /** Test helpers: commands and states. */
 
 import {
-  applyCommand,
-  type Command,
+  applyMasterCommand,
   type HostFacts,
+  type MasterCommand,
   MasterState,
   type OperationStep,
   type ShardSpec,
@@ -41,8 +41,8 @@ export function facts(i: number, change: Partial<HostFacts> = {}): HostFacts {
 
 export function fresh(hosts = 4): MasterState {
   const state = new MasterState();
-  applyCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 1 });
-  for (let i = 1; i <= hosts; i++) applyCommand(state, { kind: "registerHost", host: facts(i), atMs: 1 });
+  applyMasterCommand(state, { kind: "initDeployment", deploymentId: 7, atMs: 1 });
+  for (let i = 1; i <= hosts; i++) applyMasterCommand(state, { kind: "registerHost", host: facts(i), atMs: 1 });
   return state;
 }
 
@@ -50,7 +50,7 @@ export function place(i: number, replicaId = 0): { replicaId: number; hostId: st
   return { replicaId, hostId: `h${i}`, dataSetId: `d${i}` };
 }
 
-export function create(change: Partial<Extract<Command, { kind: "createShard" }>> = {}): Command {
+export function create(change: Partial<Extract<MasterCommand, { kind: "createShard" }>> = {}): MasterCommand {
   return { kind: "createShard", clientKey: "", spec, places: [place(1), place(2), place(3)], atMs: 5, ...change };
 }
 
@@ -70,7 +70,7 @@ export const THREE = membership(3, [
   [2, "h2"],
   [3, "h3"],
 ]);
-export const confirm = (m: Membership, shardId = 1): Command => ({
+export const confirm = (m: Membership, shardId = 1): MasterCommand => ({
   kind: "confirmMembership",
   entries: [{ shardId, membership: m }],
   atMs: 6,
@@ -78,7 +78,7 @@ export const confirm = (m: Membership, shardId = 1): Command => ({
 export const step = (kind: OperationStep["kind"], replicaId: number, host: number): OperationStep => {
   return { kind, targets: [place(host, replicaId)], expectedLineage: 0, expectedCci: 0 };
 };
-export const open = (change: Partial<Extract<Command, { kind: "openOperation" }>> = {}): Command => ({
+export const open = (change: Partial<Extract<MasterCommand, { kind: "openOperation" }>> = {}): MasterCommand => ({
   kind: "openOperation",
   operation: "replace",
   shardId: 1,
@@ -98,8 +98,8 @@ export const open = (change: Partial<Extract<Command, { kind: "openOperation" }>
 
 export function withShard(): MasterState {
   const state = fresh();
-  applyCommand(state, create());
-  applyCommand(state, confirm(THREE));
-  applyCommand(state, { kind: "finishOperation", operationId: 1, fromStep: 0, state: "done", note: "", atMs: 6 });
+  applyMasterCommand(state, create());
+  applyMasterCommand(state, confirm(THREE));
+  applyMasterCommand(state, { kind: "finishOperation", operationId: 1, fromStep: 0, state: "done", note: "", atMs: 6 });
   return state;
 }

@@ -1,7 +1,7 @@
 /** Test helpers: reports of hosts and replicas. */
 
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { VERSION } from "../../../shared/version.js";
 
 export function info(hostId: string, sequence: number, change: Partial<NodeHostInfo> = {}): NodeHostInfo {
@@ -43,7 +43,7 @@ export function info(hostId: string, sequence: number, change: Partial<NodeHostI
     durableSequence: 0,
     controlLevel: 2,
     version: VERSION,
-    featureLevel: FEATURE_LEVEL,
+    featureLevel: FEATURE_LEVEL_MAX,
     load,
     ...change,
   };

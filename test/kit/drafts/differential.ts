@@ -7,9 +7,9 @@
 import assert from "node:assert/strict";
 import { Application } from "../../../nodehost/objects/run/application.js";
 import { CommandBatch } from "../../../nodehost/objects/run/command-batch.js";
-import { FIRST_LEVEL, LEVEL_3, LEVEL_4, levelEntry } from "../../../nodehost/objects/state/entry.js";
+import { featureLevelEntry, INITIAL_FEATURE_LEVEL, LEVEL_3, LEVEL_4 } from "../../../nodehost/objects/state/entry.js";
 import { ObjectMachine } from "../../../nodehost/objects/state/machine.js";
-import { AnswerKind, encodeEntry } from "../../../nodehost/objects/state/outcome.js";
+import { AnswerKind, encodeOutcomesEntry } from "../../../nodehost/objects/state/outcome.js";
 import { readObject, writeObject } from "../../../nodehost/objects/state/stored-object.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../../shared/env/env.js";
@@ -26,7 +26,7 @@ const PLACE = /state\b.*[.[]|state (would|is|has|refers)|context\.state|after re
 const PRESENT = {
   Application,
   defineObject,
-  encodeEntry,
+  encodeEntry: encodeOutcomesEntry,
   encodeValue,
   ObjectMachine,
   CommandBatch,
@@ -86,12 +86,12 @@ export class Differential {
   #check(seed: number): void {
     const { ObjectMachine, CommandBatch } = this.#subject;
     const random = seededRandom(seed);
-    const level = seed % 4 === 0 ? FIRST_LEVEL : seed % 8 === 1 ? LEVEL_3 : LEVEL_4;
+    const level = seed % 4 === 0 ? INITIAL_FEATURE_LEVEL : seed % 8 === 1 ? LEVEL_3 : LEVEL_4;
     const exact = level >= LEVEL_3;
     // Release 0.2 has no Dates.
     const makesDates = this.#subject === PRESENT && level >= LEVEL_3;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]));
-    if (exact) machine.update([{ index: 1, cmd: levelEntry(level) }]);
+    if (exact) machine.update([{ index: 1, cmd: featureLevelEntry(level) }]);
     this.#initial = new Command(random.int(2 ** 32), makesDates && level === LEVEL_4).initial();
     const first = stored(this.#initial, exact);
     let plain = first;

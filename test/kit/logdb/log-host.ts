@@ -6,19 +6,24 @@ import assert from "node:assert/strict";
 import type { LogUpdate, ReplicaKey } from "../../../nodehost/logdb/port.js";
 import {
   type FrameHeader,
+  FrameHeaderCopy,
   FrameParser,
-  FramePart,
   frameLayout,
-  segmentSeed,
+  segmentChecksumSeed,
   WAL_BLOCK_BYTES,
 } from "../../../nodehost/logdb/wal-format.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { BOOTSTRAP, hardStateOf, makeBlock, seededRandomFunction } from "../../../nodehost/testkit/logdb/support.js";
+import {
+  hardStateOf,
+  makeBlock,
+  SAMPLE_BOOTSTRAP_RECORD,
+  seededRandomFunction,
+} from "../../../nodehost/testkit/logdb/support.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import { ManualClock } from "../manual-clock.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
 
@@ -72,11 +77,11 @@ export class Host {
     const crc32 = this.clock.env.crc32;
     for (const { id, generation } of this.used()) {
       const path = `/wal/${segmentFileName(id)}`;
-      const seed = segmentSeed(crc32, "set-1", id, generation);
-      const parser = new FrameParser(await readWhole(this.disk, path), { id, generation, seed }, crc32);
+      const seed = segmentChecksumSeed(crc32, "set-1", id, generation);
+      const parser = new FrameParser(await readWholeFile(this.disk, path), { id, generation, seed }, crc32);
       for (let block = 0; block < parser.blockCount; block++) {
         const header = parser.header(block);
-        if (header?.part === FramePart.Head) found.push({ path, header });
+        if (header?.part === FrameHeaderCopy.Head) found.push({ path, header });
       }
     }
     return found;
@@ -96,7 +101,7 @@ export class Host {
 }
 
 export function create(key: ReplicaKey): LogUpdate {
-  return { ...key, bootstrap: BOOTSTRAP, hardState: hardStateOf(1, 0) };
+  return { ...key, bootstrap: SAMPLE_BOOTSTRAP_RECORD, hardState: hardStateOf(1, 0) };
 }
 
 export function entry(key: ReplicaKey, index: number, bytes = 0): LogUpdate {

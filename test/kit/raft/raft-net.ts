@@ -7,18 +7,24 @@
 
 import { Raft } from "../../../nodehost/raft/raft.js";
 import type {
-  Dropped,
-  Output,
+  DroppedRequests,
+  LeaderTransferResult,
   PromotionResult,
   RaftConfig,
+  RaftOutput,
   RaftUpdate,
   ReadState,
-  SnapshotRequest,
-  TransferResult,
+  SnapshotSendRequest,
 } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import { BlockBuilder, type EntryBlock, EntryType, entriesOf, singleEntryBody } from "../../../shared/raft/block.js";
+import {
+  BlockBuilder,
+  type EntryBlock,
+  EntryType,
+  entriesOf,
+  singleEntryBlockBody,
+} from "../../../shared/raft/block.js";
 import { decodeConfigChange, encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
@@ -45,11 +51,11 @@ export class TestNode {
   applied: Index = 0;
   membership: Membership;
   readStates: ReadState[] = [];
-  dropped: Dropped[] = [];
-  snapshotRequests: SnapshotRequest[] = [];
-  removed: Output["removed"];
+  dropped: DroppedRequests[] = [];
+  snapshotRequests: SnapshotSendRequest[] = [];
+  removed: RaftOutput["removed"];
   leaders: string[] = [];
-  transfers: TransferResult[] = [];
+  transfers: LeaderTransferResult[] = [];
   promotions: PromotionResult[] = [];
   inspection: Inspection | undefined;
 
@@ -345,7 +351,7 @@ export class Net {
     const target = kind === "remove" ? "" : `h${replicaId}`;
     const cmd = encodeConfigChange({ kind, replicaId, target, expectedConfigChangeIndex: 0, bootstrap: false });
     const key = { replicaId: id, incarnation: 1, sequence: this.#sequence };
-    this.node(id).raft.propose(singleEntryBody(EntryType.ConfigChange, key, cmd), this.nowMs);
+    this.node(id).raft.propose(singleEntryBlockBody(EntryType.ConfigChange, key, cmd), this.nowMs);
   }
 
   read(id: ReplicaId): number {

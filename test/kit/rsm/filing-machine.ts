@@ -8,7 +8,7 @@ import type {
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
 import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import { textOf } from "./rsm-kit.js";
 
 export async function put(disk: SimDisk, path: string, bytes: Uint8Array): Promise<void> {
@@ -56,7 +56,7 @@ export class FilingMachine implements StateMachine {
     this.text = await textOf(source);
     const [filed] = files;
     assert.equal(Buffer.from(filed?.metadata ?? []).toString(), "filed");
-    this.filed = Buffer.from(await readWhole(this.disk, filed?.path ?? "")).toString();
+    this.filed = Buffer.from(await readWholeFile(this.disk, filed?.path ?? "")).toString();
   }
 
   close(): void {}

@@ -10,7 +10,7 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
-import type { RsmSink, SnapshotStore, StateMachineWithKind } from "../../../nodehost/rsm/types.js";
+import type { RsmListener, SnapshotStore, StateMachineWithKind } from "../../../nodehost/rsm/types.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
@@ -157,7 +157,7 @@ export class BatchMachine implements ConcurrentStateMachine {
   }
 }
 
-class RecordingSink implements RsmSink {
+class RecordingSink implements RsmListener {
   readonly results: { sequence: number; index: number; value: number }[] = [];
   /** Data of the results, in the same order. */
   readonly data: (Uint8Array | undefined)[] = [];
@@ -173,7 +173,7 @@ class RecordingSink implements RsmSink {
     this.refused.push({ sequence, index, code });
   }
 
-  onConfigChange(...args: Parameters<RsmSink["onConfigChange"]>): void {
+  onConfigChange(...args: Parameters<RsmListener["onConfigChange"]>): void {
     const [index, change, membership, , refusal] = args;
     this.changes.push({ index, refusal, membership, change });
   }

@@ -11,7 +11,7 @@ import type {
   SnapshotSource,
 } from "../../../nodehost/rsm/state-machine.js";
 import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import { type Rig, rig, textOf } from "./rsm-kit.js";
 
 interface Content {
@@ -45,7 +45,7 @@ export class DiskLogMachine implements OnDiskStateMachine {
     await this.#disk.makeDirectory(this.#directory);
     const path = `${this.#directory}/${FILE}`;
     if (!(await this.#disk.exists(path))) return 0;
-    this.#take(JSON.parse(new TextDecoder().decode(await readWhole(this.#disk, path))));
+    this.#take(JSON.parse(new TextDecoder().decode(await readWholeFile(this.#disk, path))));
     return this.index;
   }
 

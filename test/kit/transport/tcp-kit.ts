@@ -2,13 +2,13 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
-import { Cluster, type TransportHarness } from "../../../nodehost/testkit/transport/test-cluster.js";
+import { type TransportHarness, TransportTestCluster } from "../../../nodehost/testkit/transport/test-cluster.js";
 import { parseAddress } from "../../../nodehost/transport/address.js";
 import { FrameKind, FrameReader } from "../../../nodehost/transport/frame.js";
-import { Lane, writeAccept, writeHello } from "../../../nodehost/transport/hello.js";
+import { Lane, writeAcceptFrame, writeHello } from "../../../nodehost/transport/hello.js";
 import type { Hello } from "../../../nodehost/transport/port.js";
 import { createTcpTransport, type TcpTransport } from "../../../nodehost/transport/tcp-transport.js";
-import { connectTo, type TransportTls } from "../../../nodehost/transport/tls-link.js";
+import { openPeerSocket, type TransportTls } from "../../../nodehost/transport/tls-link.js";
 import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import type { Env } from "../../../shared/env/env.js";
@@ -47,14 +47,14 @@ export function closeOf(socket: Socket): Promise<void> {
 
 /** Opens a raw connection on which both sides have accepted each other. */
 export async function greetAs(from: Hello, to: string, lane: Lane, tls?: TransportTls): Promise<Socket> {
-  const socket = connectTo(parseAddress(to), tls);
+  const socket = openPeerSocket(parseAddress(to), tls);
   socket.on("error", () => {});
   const w = new ByteWriter();
   writeHello(w, { hello: from, lane }, crc32);
   socket.write(w.finish());
   await frameOf(socket, FrameKind.Accept);
   const accept = new ByteWriter();
-  writeAccept(accept, crc32);
+  writeAcceptFrame(accept, crc32);
   socket.write(accept.finish());
   return socket;
 }
@@ -104,8 +104,8 @@ export function manualTime(): { env: Env; advance(ms: number): void } {
   return { env: { ...real, now: clock.env.now, timers }, advance: (ms) => clock.stall(ms) };
 }
 
-export async function withCluster(env: Env, body: (c: Cluster) => Promise<void>): Promise<void> {
-  const c = new Cluster(new TcpHarness(env));
+export async function withCluster(env: Env, body: (c: TransportTestCluster) => Promise<void>): Promise<void> {
+  const c = new TransportTestCluster(new TcpHarness(env));
   try {
     await body(c);
   } finally {

@@ -10,7 +10,7 @@
  * R16 (reads).
  */
 
-import { quorumOf } from "../../../nodehost/raft/index.js";
+import { quorumSizeOf } from "../../../nodehost/raft/index.js";
 import type { RaftConfig, RaftRole } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
 import { type Message, MessageType } from "../../../shared/raft/message.js";
@@ -221,7 +221,7 @@ class World {
     // A membership change is committed by a quorum of the previous membership, so either membership counts.
     const enough = [before?.membership, node.raft.membership].some((members) => {
       const voters = [...(members?.voters.keys() ?? [])];
-      return voters.length > 0 && voters.filter(holds).length >= quorumOf(voters.length);
+      return voters.length > 0 && voters.filter(holds).length >= quorumSizeOf(voters.length);
     });
     assert(enough, `R5: ${node.id} commits ${index}, not durable on a quorum`);
   }

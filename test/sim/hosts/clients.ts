@@ -8,7 +8,7 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
-  kvBytes,
+  encodeKvText,
 } from "../../../nodehost/apps/index.js";
 import { type NodeHost, noOpSession, type RequestResult, type RequestState } from "../../../nodehost/index.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
@@ -112,7 +112,7 @@ export class Clients {
       return this.history.begin("append", key, `${this.#mark}${by.client}.${this.#values}${VALUE_END}`);
     });
     const commands = operations.map((o) =>
-      encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(o.value) }),
+      encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(o.value) }),
     );
     let left = count;
     const next = (): void => {
@@ -159,7 +159,7 @@ export class Clients {
 
 function contentOf(host: NodeHost, state: RequestState, key: string): string | undefined {
   try {
-    const answer = host.readLocalNode(state, encodeKvQuery({ op: "get", key: kvBytes(key) }));
+    const answer = host.readLocalNode(state, encodeKvQuery({ op: "get", key: encodeKvText(key) }));
     if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");
     return Buffer.from(decodeKvAnswer(answer).bytes).toString("utf8");
   } catch {

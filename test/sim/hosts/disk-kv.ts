@@ -13,7 +13,7 @@ import type {
   SnapshotSource,
 } from "../../../nodehost/rsm/index.js";
 import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
-import { type Files, readWhole } from "../../../shared/files/port.js";
+import { type Files, readWholeFile } from "../../../shared/files/port.js";
 
 const CHUNK_BYTES = 64 * 1024;
 
@@ -51,7 +51,7 @@ export class DiskKv implements OnDiskStateMachine {
 
   async open(): Promise<number> {
     const path = `${this.#directory}/state`;
-    if (await this.#files.exists(path)) this.#take(await readWhole(this.#files, path));
+    if (await this.#files.exists(path)) this.#take(await readWholeFile(this.#files, path));
     this.openedAt = this.#index;
     return this.#index;
   }

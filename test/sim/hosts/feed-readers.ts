@@ -12,11 +12,11 @@
  * - No log is much larger than that bound.
  */
 import assert from "node:assert/strict";
-import { FEED_PAGE } from "../../../nodehost/objects/admin/feed-page.js";
-import { decodePosition } from "../../../nodehost/objects/admin/feed-position.js";
-import { Feed, type FeedKeyspaceAccess } from "../../../shared/client/objects/feed.js";
+import { FEED_PAGE_LIMITS } from "../../../nodehost/objects/admin/feed-page.js";
+import { decodeFeedPosition } from "../../../nodehost/objects/admin/feed-position.js";
+import { ChangeFeedReader, type FeedKeyspaceAccess } from "../../../shared/client/objects/feed.js";
 import { decodeCursor } from "../../../shared/client/objects/feed-cursor.js";
-import { wasSplit } from "../../../shared/client/objects/successors.js";
+import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { exportShards } from "../../../shared/client/objects/transfer.js";
 import { pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
@@ -49,7 +49,7 @@ export class FeedReaders {
   readonly #closed = new AbortController();
   readonly #mirrors = [new Mirror(false), new Mirror(true)];
   readonly #failures: unknown[] = [];
-  readonly #page = { ...FEED_PAGE };
+  readonly #page = { ...FEED_PAGE_LIMITS };
   /** Shelves that an import has made, and that nothing changes afterwards. */
   readonly #lasting: string[] = [];
   readonly #bound: number;
@@ -66,7 +66,7 @@ export class FeedReaders {
 
   /** The first shelves are older than the log, so only a listing finds them. */
   async begin(): Promise<void> {
-    if (this.#int(4) > 0) Object.assign(FEED_PAGE, this.#bound < TINY_PAGE_BOUND_MIN ? SMALL_PAGE : TINY_PAGE);
+    if (this.#int(4) > 0) Object.assign(FEED_PAGE_LIMITS, this.#bound < TINY_PAGE_BOUND_MIN ? SMALL_PAGE : TINY_PAGE);
     await Promise.all(Array.from({ length: SHELVES }, (_, at) => this.#import(at % 2 === 0 ? `${at}` : undefined)));
     await this.#setBound(this.#bound);
     for (const [at, mirror] of this.#mirrors.entries()) {
@@ -80,7 +80,7 @@ export class FeedReaders {
     const remove = { action: "remove", type: "shelf", key, dryRun: false } as const;
     if (drawn < 2)
       await this.#import(drawn === 0 ? key : undefined).catch((error: unknown) =>
-        assert.ok(wasSplit(error), String(error)),
+        assert.ok(isShardSplitError(error), String(error)),
       );
     else if (drawn === 2) await objects.operate(shardIn(this.#registry.ranges, key), "amend", remove);
     // Two commands of one turn can remove an object and make it again in one outcome.
@@ -119,7 +119,7 @@ export class FeedReaders {
 
   close(): void {
     this.#closed.abort();
-    Object.assign(FEED_PAGE, this.#page);
+    Object.assign(FEED_PAGE_LIMITS, this.#page);
   }
 
   #int(bound: number): number {
@@ -180,7 +180,7 @@ export class FeedReaders {
     let acknowledged = [...this.#lasting];
     mirror.revisions.clear();
     const isTrimmed = this.#isTrimmed(cursors.at(-1));
-    for await (const batch of new Feed(this.#port(), { after: cursors.at(-1) }, asRecords).batches()) {
+    for await (const batch of new ChangeFeedReader(this.#port(), { after: cursors.at(-1) }, asRecords).batches()) {
       assert.ok(!isTrimmed, "a reader continues although its next changes were trimmed");
       mirror.apply(batch.changes);
       cursors.push(batch.cursor);
@@ -196,7 +196,7 @@ export class FeedReaders {
   }
 
   #isTrimmed(cursor: string | undefined): boolean {
-    const positions = cursor === undefined ? [] : [...decodeCursor(cursor, undefined).values()].map(decodePosition);
+    const positions = cursor === undefined ? [] : [...decodeCursor(cursor, undefined).values()].map(decodeFeedPosition);
     return positions.some(({ shardId, offset }) =>
       this.#objects.machines([shardId]).some(({ changeLog }) => offset < (changeLog?.start ?? 0)),
     );
@@ -204,7 +204,7 @@ export class FeedReaders {
 
   #checkBehind(cursor: string | undefined, error: Error): void {
     const logs = this.#objects.machines().flatMap(({ changeLog }) => changeLog ?? []);
-    const positions = [...decodeCursor(cursor, undefined).values()].map(decodePosition);
+    const positions = [...decodeCursor(cursor, undefined).values()].map(decodeFeedPosition);
     const isBehind = positions.some(({ logId, offset }) =>
       logs.some(({ id, end }) => id === logId && end - offset > this.#bound),
     );
@@ -225,7 +225,7 @@ export class FeedReaders {
         watch: (...args) => registry.watch(...args),
       },
       async successors(_, error) {
-        if (!wasSplit(error)) throw error;
+        if (!isShardSplitError(error)) throw error;
         ranges = registry.ranges;
         return [];
       },

@@ -1,7 +1,7 @@
 /** Hosts with finite heaps and without masters, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvCommand, kvApp, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
 import type { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { type App, noOpSession } from "../../../nodehost/index.js";
 import { pause, silentLogger } from "../../../shared/env/env.js";
@@ -46,7 +46,9 @@ async function open(limitsKb: readonly number[], wrap = (app: App, _heap: SimHea
     for (let i = 0; i < times; i++) await add();
   };
   const remove = (key: string) =>
-    world.until(cluster.host(0).syncPropose(noOpSession(SHARD), encodeKvCommand({ op: "delete", key: kvBytes(key) })));
+    world.until(
+      cluster.host(0).syncPropose(noOpSession(SHARD), encodeKvCommand({ op: "delete", key: encodeKvText(key) })),
+    );
   const heap = (number: number): SimHeap => heaps[number] ?? assert.fail();
   const shareOf = (number: number): number => heap(number).liveBytes / heap(number).limitBytes();
   return { cluster, world, warnings, heap, add, fill, remove, shareOf };

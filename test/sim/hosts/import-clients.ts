@@ -10,9 +10,9 @@
  * - In the end no object is held, and no ask is counted as open.
  */
 import assert from "node:assert/strict";
-import { ASKS, HELD_OBJECTS } from "../../../nodehost/objects/state/import-rows.js";
-import { HELD_TIMERS } from "../../../nodehost/objects/state/timer-rows.js";
-import { wasSplit } from "../../../shared/client/objects/successors.js";
+import { HELD_OBJECTS_PREFIX, OPEN_ASKS_PREFIX } from "../../../nodehost/objects/state/import-rows.js";
+import { HELD_TIMER_ROW_PREFIX } from "../../../nodehost/objects/state/timer-rows.js";
+import { isShardSplitError } from "../../../shared/client/objects/successors.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -127,7 +127,9 @@ export class ImportClients {
       );
     }
     for (const { data } of this.#objects.machines()) {
-      const left = [HELD_TIMERS, HELD_OBJECTS, ASKS].filter((prefix) => data.tables.rows.counts().has(prefix));
+      const left = [HELD_TIMER_ROW_PREFIX, HELD_OBJECTS_PREFIX, OPEN_ASKS_PREFIX].filter((prefix) =>
+        data.tables.rows.counts().has(prefix),
+      );
       assert.deepEqual(left, [], `rows are left under ${left}`);
     }
   }
@@ -158,7 +160,7 @@ export class ImportClients {
       shardOf: async (key) => shardIn(ranges(), key),
       successors: async (shardId, error) => {
         const parent = this.#ranges.get(shardId);
-        if (!wasSplit(error) || parent === undefined) throw error;
+        if (!isShardSplitError(error) || parent === undefined) throw error;
         const children = ranges().filter(
           ({ firstSlot }) => parent.firstSlot <= firstSlot && firstSlot <= parent.lastSlot,
         );

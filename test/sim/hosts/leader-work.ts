@@ -8,7 +8,7 @@
  * - A run begins on the leader of its term, once that has applied all earlier entries.
  * - When the faults have ended, the leader has a run, and no other replica has one that is not aborted.
  */
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import {
   type App,
   isOpError,
@@ -24,7 +24,7 @@ import { KV, kvPut, SHARD, SimCluster, type SimMachine } from "./sim-cluster.js"
 
 const FAULTS = ["transfer", "transfer", "isolate", "stall", "crash", "restartReplica", "drain"] as const;
 const FAULTS_PER_RUN = 25;
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("k") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("k") });
 const PROPOSAL = /<proposal (\d+)>/;
 
 interface Run {

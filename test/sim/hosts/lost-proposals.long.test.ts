@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { noOpSession } from "../../../nodehost/index.js";
 import { KV, SHARD, SimCluster } from "./sim-cluster.js";
 
@@ -18,7 +18,7 @@ test("remote proposals that a dead leader never received are refused by its succ
   await cluster.put(leader, "a", "1");
   cluster.crash(leader);
   const follower = (leader + 1) % 3;
-  const command = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("2") });
+  const command = encodeKvCommand({ op: "put", key: encodeKvText("a"), value: encodeKvText("2") });
   const startMs = env.now();
   const request = cluster
     .host(follower)

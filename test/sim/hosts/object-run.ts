@@ -14,7 +14,7 @@ import { mock } from "node:test";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { errorText } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { snapshotOf } from "../../kit/object-shards.js";
 import { Shelf } from "../../kit/shelves.js";
 import type { ClusterRun } from "../seeds/cluster-shrink.js";
@@ -164,7 +164,7 @@ class Run {
   async run(faults: readonly ObjectFault[], strikes: number): Promise<void> {
     const { objects, errands, splits } = this.#parts;
     const { world } = objects.cluster;
-    await world.when("the feature level", () => objects.machines().every(({ level }) => level === FEATURE_LEVEL));
+    await world.when("the feature level", () => objects.machines().every(({ level }) => level === FEATURE_LEVEL_MAX));
     if (hasPurses(faults)) this.#imports = new ImportClients(objects, this.#parts.purses, splits.registry, this.#count);
     // The first recovery finds the keyspace empty, and is killed after its first page.
     if (this.#imports !== undefined && faults.includes("recovery")) await world.until(this.#imports.recover(2));

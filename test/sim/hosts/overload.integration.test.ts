@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { type App, isOpError, noOpSession } from "../../../nodehost/index.js";
 import { decodeValue, defineObject } from "../../../nodehost/objects.js";
 import { pause } from "../../../shared/env/env.js";
-import { createOperationCaller } from "../../../shared/objects/operations.js";
+import { createShardOperationCaller } from "../../../shared/objects/operations.js";
 import { SimBatch } from "./sim-batch.js";
 import { SHARD, SimCluster } from "./sim-cluster.js";
 import { SimObjects, shardOf } from "./sim-objects.js";
@@ -202,7 +202,7 @@ test("a page of find ends when its queries have used their time, and is not the 
   await cluster.world.run(500);
   const request = { type: "counter", index: "count", query: "slowCount", limit: 100 };
   const { found, isLast } = await cluster.world.until(
-    createOperationCaller((call) => calls.call(call))(SHARD, "find", request),
+    createShardOperationCaller((call) => calls.call(call))(SHARD, "find", request),
   );
   assert.deepEqual([found.length, isLast], [2, false]);
 });

@@ -1,7 +1,7 @@
 /** Packing of quiescent replicas into compact rows. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { SHARD, SimCluster } from "./sim-cluster.js";
 
 const HOSTS = [0, 1, 2];
@@ -40,7 +40,7 @@ test("reports, statistics, metrics and stale reads leave a replica packed", asyn
   const before = rows();
   await untilPacked(sim);
   assert.deepEqual(rows(), before);
-  const get = encodeKvQuery({ op: "get", key: kvBytes("a") });
+  const get = encodeKvQuery({ op: "get", key: encodeKvText("a") });
   for (const host of HOSTS.map((number) => sim.host(number))) {
     assert.equal(host.stats(SHARD).resting, true);
     assert.match(host.writeHealthMetrics(), /drumline_open_proposals 0/);

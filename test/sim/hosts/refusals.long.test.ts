@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { test } from "node:test";
 import type { Parts } from "../../../nodehost/api/parts.js";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
-import { Handovers } from "../../../nodehost/engine/hand-over.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
+import { LeadershipHandovers } from "../../../nodehost/engine/hand-over.js";
 import { isOpError, noOpSession, OpError } from "../../../nodehost/index.js";
 import { defineObject } from "../../../nodehost/objects.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -69,7 +69,7 @@ test("each combination of shortages gives the answer in refusals.txt", async (t)
   }
   const { engine, logDb } = Reflect.get(host, "parts") as Parts;
   const replicas = shardIds.map((shardId) => engine.replica(shardId) ?? assert.fail());
-  const handovers = t.mock.method(Handovers.prototype, "begin", () => {});
+  const handovers = t.mock.method(LeadershipHandovers.prototype, "begin", () => {});
   const metrics = logDb.metrics();
 
   const set = async ({ logRoom, log, reserve, heap, state }: Facts): Promise<void> => {
@@ -115,8 +115,8 @@ test("each combination of shortages gives the answer in refusals.txt", async (t)
   const writes = {
     "object adds": call("add"),
     "object deletes": call("drop"),
-    "kv adds": propose(KV, encodeKvCommand({ op: "append", key: kvBytes("k"), value: kvBytes("v") })),
-    "kv deletes": propose(KV, encodeKvCommand({ op: "delete", key: kvBytes("k") })),
+    "kv adds": propose(KV, encodeKvCommand({ op: "append", key: encodeKvText("k"), value: encodeKvText("v") })),
+    "kv deletes": propose(KV, encodeKvCommand({ op: "delete", key: encodeKvText("k") })),
     "own machine": propose(OWN, kvPut("k", "v")),
     "empty entry": () => host.barrier(OBJECTS),
   };

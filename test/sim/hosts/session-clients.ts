@@ -3,7 +3,7 @@
  * same series id through random hosts until it is answered. Whatever happens to the hosts, every proposal must be
  * answered in the end and be applied once.
  */
-import { decodeKvNumber, encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvNumber, encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type NodeHost, type RequestResult, Session } from "../../../nodehost/index.js";
 import { type History, type Operation, VALUE_END } from "./history.js";
 import { SHARD, type SimCluster } from "./sim-cluster.js";
@@ -114,7 +114,7 @@ export class SessionClients {
     const { attempt } = client;
     client.host = host;
     this.#attempts += 1;
-    const command = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+    const command = encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) });
     host.propose(session, command, { timeoutMs: this.#timeoutMs() }).onSettled((outcome) => {
       if (client.attempt === attempt) this.#settled(client, operation, outcome);
     });

@@ -9,7 +9,12 @@ import type { ApiNetwork, HostChannel } from "../../../shared/access/index.js";
 import { type Env, pause, type Timers } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { CallOptions } from "../../../shared/wire/grpc.js";
-import { CALLS, type Method, NODE_HOST_SERVICE, opErrorOf } from "../../../shared/wire/index.js";
+import {
+  CALLS_STREAM_METHOD,
+  errorFromGrpcStatus,
+  type Method,
+  NODE_HOST_SERVICE,
+} from "../../../shared/wire/index.js";
 
 const RETRANSMIT_MS = 200;
 /** The keepalive of gRPC closes a connection that has been partitioned for this long. */
@@ -18,7 +23,7 @@ const KEEPALIVE_MS = 20_000;
 const TRAFFIC_BYTES_MIN = 1024;
 
 const METHOD_NAMES: ReadonlyMap<string, string> = new Map(
-  Object.entries({ ...NODE_HOST_SERVICE, calls: CALLS }).map(([name, { path }]) => [path, name]),
+  Object.entries({ ...NODE_HOST_SERVICE, calls: CALLS_STREAM_METHOD }).map(([name, { path }]) => [path, name]),
 );
 
 export interface ApiProcess {
@@ -316,7 +321,7 @@ class SimChannel implements HostChannel {
         call.cancel();
       };
       signal?.addEventListener("abort", cancel);
-      call.on("data", resolve).on("error", (error: ServiceError) => reject(opErrorOf(error)));
+      call.on("data", resolve).on("error", (error: ServiceError) => reject(errorFromGrpcStatus(error)));
       call.end(request).once("close", () => {
         deadline.cancel();
         signal?.removeEventListener("abort", cancel);
@@ -335,14 +340,14 @@ class SimChannel implements HostChannel {
     try {
       yield* call.end(request);
     } catch (error) {
-      if (!signal?.aborted) throw opErrorOf(error as ServiceError);
+      if (!signal?.aborted) throw errorFromGrpcStatus(error as ServiceError);
     } finally {
       signal?.removeEventListener("abort", call.cancel);
     }
   }
 
   openCalls(metadata: Metadata): ClientCall {
-    return this.#open(CALLS, metadata);
+    return this.#open(CALLS_STREAM_METHOD, metadata);
   }
 
   watchTraffic(): () => boolean {

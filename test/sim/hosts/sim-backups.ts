@@ -8,8 +8,8 @@ import { rewriteSnapshotForRestore } from "../../../nodehost/backups.js";
 import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
 import type { ObjectDefinition } from "../../../nodehost/objects.js";
 import type { Env } from "../../../shared/env/env.js";
-import { createOperationCaller } from "../../../shared/objects/operations.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { createShardOperationCaller } from "../../../shared/objects/operations.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import { ObjectShards, snapshotOf } from "../../kit/object-shards.js";
 import type { SimObjects } from "./sim-objects.js";
 import { type Range, type SimRegistry, shardIn } from "./sim-registry.js";
@@ -33,7 +33,7 @@ export interface Backup {
 export async function backUp(objects: SimObjects, registry: SimRegistry): Promise<Backup | undefined> {
   const { cluster } = objects;
   const { ranges } = registry;
-  const operate = createOperationCaller((call) => objects.attempt(cluster.world.random.int(3), call));
+  const operate = createShardOperationCaller((call) => objects.attempt(cluster.world.random.int(3), call));
   const port: ConsistentCutCalls<Pinned> = {
     hold: (shardId, hold) => operate(shardId, "hold", hold),
     release: (shardId, id) => operate(shardId, "release", { id }),
@@ -59,7 +59,7 @@ export async function restore({ ranges, pins }: Backup, moduleOf: (env: Env) => 
   const copy = new ObjectShards([]);
   const shardIds = new Map(ranges.map(({ shardId }) => [shardId, shardId + COPY_OFFSET]));
   copy.definitions = moduleOf(copy.env);
-  copy.level = FEATURE_LEVEL;
+  copy.level = FEATURE_LEVEL_MAX;
   copy.shardOf = (key) => shardIn(ranges, key) + COPY_OFFSET;
   for (const [shardId, { chunks }] of pins) {
     const snapshot = await Readable.from(rewriteSnapshotForRestore(Readable.from(chunks), shardIds)).toArray();

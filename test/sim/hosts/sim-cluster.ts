@@ -5,7 +5,7 @@
  */
 
 import { dataPaths } from "../../../nodehost/api/index.js";
-import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, encodeKvText, kvApp } from "../../../nodehost/apps/index.js";
 import {
   type CallOptions,
   NodeHost,
@@ -311,7 +311,7 @@ export class SimCluster {
   /** Reads linearizably through host `number`. */
   async get(number: number, key: string, shardId = SHARD): Promise<string | undefined> {
     for (;;) {
-      const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+      const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
       const state = this.host(number).readIndex(shardId);
       const { code, error } = await this.world.until(state.completed);
       if (code === "completed") {
@@ -331,5 +331,5 @@ export class SimCluster {
 }
 
 export function kvPut(key: string, value: string): Uint8Array {
-  return encodeKvCommand({ op: "put", key: kvBytes(key), value: kvBytes(value) });
+  return encodeKvCommand({ op: "put", key: encodeKvText(key), value: encodeKvText(value) });
 }

@@ -8,7 +8,7 @@ import { envOf } from "../../../nodehost/objects/host.js";
 import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
 import { ObjectMachine, ShardMachine } from "../../../nodehost/objects/state/machine.js";
-import { SlotCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import {
   encodeValue,
   type ObjectAnswer,
@@ -17,10 +17,10 @@ import {
   objectCalls,
 } from "../../../nodehost/objects.js";
 import { defined } from "../../../shared/assert.js";
-import { slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
-import { createOperationCaller } from "../../../shared/objects/operations.js";
-import { isOperationCall } from "../../../shared/objects/port.js";
+import { createShardOperationCaller } from "../../../shared/objects/operations.js";
+import { isShardOperationCall } from "../../../shared/objects/port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { ObjectFaults } from "./object-faults.js";
@@ -76,7 +76,7 @@ interface Process {
 }
 
 export function shardOf(key: string): number {
-  return 1 + (slotOf(key) % SHARDS.length);
+  return 1 + (hashKeyToSlot(key) % SHARDS.length);
 }
 
 export class SimObjects {
@@ -84,7 +84,7 @@ export class SimObjects {
   readonly cluster: SimCluster;
   /** The version of the application with which each host starts. */
   readonly versions = [1, 1, 1];
-  readonly operate = createOperationCaller((call) => this.send(call));
+  readonly operate = createShardOperationCaller((call) => this.send(call));
   readonly #keyspace: SimKeyspace | undefined;
   readonly #module: Module;
   readonly #options: SimObjectsOptions;
@@ -263,12 +263,12 @@ export class SimObjects {
   #appOf(types: ObjectDefinition[], number: number, env: Env): App {
     const definitions = new Map(types.map((type) => [type.name, type]));
     if (this.#options.storage !== "disk") {
-      const cache = new SlotCache(DECODED_BYTES[number % DECODED_BYTES.length] ?? 0);
+      const cache = new TableCache(DECODED_BYTES[number % DECODED_BYTES.length] ?? 0);
       const create = async (_: number, replicaId: number) => new ObjectMachine(replicaId, definitions, { cache });
       return { name: "objects", kind: "concurrent", create };
     }
     const openLmdb = defined(this.#lmdbs[number], "the disk of a host").openerOf(env);
-    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb };
+    const options = { cache: new TableCache(CACHE_BYTES), openLmdb };
     return {
       name: "objects",
       kind: "onDisk",
@@ -302,7 +302,7 @@ export class SimObjects {
 
   async attempt(number: number, call: ObjectCall): Promise<ObjectAnswer> {
     // Half of the calls arrive as those of a block do.
-    const isAlone = isOperationCall(call) || (call.id?.number ?? 0) % 2 === 1;
+    const isAlone = isShardOperationCall(call) || (call.id?.number ?? 0) % 2 === 1;
     const objects = this.cluster.machine(number).host?.objects;
     const called =
       objects && (isAlone ? objects.call(call, { timeoutMs: ATTEMPT_MS }) : this.#callInBatch(objects, call));

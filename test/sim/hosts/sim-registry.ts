@@ -5,7 +5,7 @@
 import { isOpError, OpError } from "../../../nodehost/index.js";
 import type { ObjectPeers } from "../../../nodehost/objects/run/replica-port.js";
 import { defined } from "../../../shared/assert.js";
-import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
+import { hashKeyToSlot, KEYSPACE_SLOT_COUNT } from "../../../shared/codec/slots.js";
 import { type ObjectAnswer, type ObjectCall, stripBrowserPrefix } from "../../../shared/objects/port.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
@@ -21,12 +21,12 @@ export interface Range {
 }
 
 const FIRST_RANGES: readonly Range[] = [
-  { shardId: 1, firstSlot: 0, lastSlot: SLOTS / 2 - 1 },
-  { shardId: 2, firstSlot: SLOTS / 2, lastSlot: SLOTS - 1 },
+  { shardId: 1, firstSlot: 0, lastSlot: KEYSPACE_SLOT_COUNT / 2 - 1 },
+  { shardId: 2, firstSlot: KEYSPACE_SLOT_COUNT / 2, lastSlot: KEYSPACE_SLOT_COUNT - 1 },
 ];
 
 export function shardIn(ranges: readonly Range[], key: string): number {
-  const slot = slotOf(key);
+  const slot = hashKeyToSlot(key);
   const range = ranges.find(({ firstSlot, lastSlot }) => firstSlot <= slot && slot <= lastSlot);
   return defined(range, "the range of a slot").shardId;
 }

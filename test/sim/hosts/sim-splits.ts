@@ -8,7 +8,11 @@
  */
 import assert from "node:assert/strict";
 import { defined } from "../../../shared/assert.js";
-import { createOperationCaller, type Operations, operationCall } from "../../../shared/objects/operations.js";
+import {
+  createShardOperationCaller,
+  encodeShardOperationCall,
+  type ShardOperationSignatures,
+} from "../../../shared/objects/operations.js";
 import { FIRST_CHILD, type Incident } from "./object-faults.js";
 import { type Birth, SimChildren } from "./sim-children.js";
 import { SHARDS, type SimKeyspace, type SimObjects } from "./sim-objects.js";
@@ -168,13 +172,19 @@ export class SimSplits {
   }
 
   /** Sends a request until it is answered. A copy of it arrives later. */
-  #send<Name extends Step>(shardId: number, name: Name, request: Operations[Name][0]): Promise<Operations[Name][1]> {
+  #send<Name extends Step>(
+    shardId: number,
+    name: Name,
+    request: ShardOperationSignatures[Name][0],
+  ): Promise<ShardOperationSignatures[Name][1]> {
     const { objects } = this.#parts;
     const { random } = objects.cluster.world;
-    const late = objects.pause(random.int(LATE_MS)).then(() => objects.deliver(operationCall(shardId, name, request)));
+    const late = objects
+      .pause(random.int(LATE_MS))
+      .then(() => objects.deliver(encodeShardOperationCall(shardId, name, request)));
     // Nobody waits for its answer.
     this.#background.push(late.catch(() => {}));
-    return createOperationCaller((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, request);
+    return createShardOperationCaller((call) => objects.send(call, random.int(HOSTS.length)))(shardId, name, request);
   }
 
   #inBackground(work: Promise<unknown>): void {

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KvMachine } from "../../../nodehost/apps/kv/kv.js";
 import { envOf } from "../../../nodehost/objects/host.js";
-import { HASH_IN_STEPS, type NextStep, type SteppedComputation } from "../../../shared/scheduling/sliced.js";
+import { HASH_IN_STEPS, type SteppedComputation, type StepScheduler } from "../../../shared/scheduling/sliced.js";
 import { SimCluster, type SimMachine } from "./sim-cluster.js";
 
 const SHARDS = [1, 2, 3, 4, 5, 6];
@@ -73,7 +73,7 @@ for (const { rttMs, electionTicks, roundsMs, least } of CASES) {
 
 test("the hash at a mark is urgent work, because updates wait for it; the hash for an info is background work", async (t) => {
   const cluster = await SimCluster.open({ hosts: 1 });
-  const hashInSteps = async (nextStep: NextStep): Promise<string> => {
+  const hashInSteps = async (nextStep: StepScheduler): Promise<string> => {
     await nextStep();
     return "in steps";
   };

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { envOf } from "../../../nodehost/objects/host.js";
 import { decodeValue, defineObject } from "../../../nodehost/objects.js";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
-import { LINES_PER_PERIOD } from "../../../shared/env/line-budget.js";
+import { LOG_LINES_PER_PERIOD } from "../../../shared/env/line-budget.js";
 import { seedsOf } from "../../kit/volume.js";
 import { SHARD, SimCluster } from "./sim-cluster.js";
 import { CONFIG, SimObjects, shardOf } from "./sim-objects.js";
@@ -114,11 +114,11 @@ test("slow timers that are due together all take effect once", async () => {
 test("a slow query is logged at a bounded rate", async () => {
   const { objects, world, lines } = await openJobs(1);
   const calls = objects.cluster.host(0).objects ?? assert.fail();
-  for (let i = 0; i < LINES_PER_PERIOD + 2; i++) {
+  for (let i = 0; i < LOG_LINES_PER_PERIOD + 2; i++) {
     await world.until(calls.call(objects.callOf("a", "done", [200])));
     await world.run(1_000);
   }
-  assert.deepEqual([lines.length, lines[0]?.["method"], lines[0]?.["runMs"]], [LINES_PER_PERIOD, "done", 200]);
+  assert.deepEqual([lines.length, lines[0]?.["method"], lines[0]?.["runMs"]], [LOG_LINES_PER_PERIOD, "done", 200]);
   await objects.cluster.close();
 });
 

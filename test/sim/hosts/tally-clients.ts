@@ -8,9 +8,9 @@
  */
 import assert from "node:assert/strict";
 import { encodeValue, type ObjectAnswer } from "../../../nodehost/objects.js";
-import { hasReason } from "../../../shared/errors.js";
+import { hasErrorReason } from "../../../shared/errors.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
-import { createOperationCaller } from "../../../shared/objects/operations.js";
+import { createShardOperationCaller } from "../../../shared/objects/operations.js";
 import { decodeIndexValue } from "../../../shared/objects/order.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { SimObjects } from "./sim-objects.js";
@@ -96,7 +96,7 @@ export class TallyClients {
     const entries = own.length + TILL_INDEXES * (machine?.counts().get("till") ?? 0);
     assert.deepEqual(machine?.data.rowCounts(), { rows, entries }, `shard ${shardId} has only its rows`);
     assert.equal(machine?.data.timers.count, 0, `shard ${shardId} has no timer left`);
-    const operate = createOperationCaller((call) => this.#objects.send({ ...call, caller: CALLER }));
+    const operate = createShardOperationCaller((call) => this.#objects.send({ ...call, caller: CALLER }));
     const { found } = await operate(shardId, "find", {
       type: Tally.name,
       index: "group",
@@ -157,7 +157,7 @@ export class TallyClients {
         "a listing lacks keys",
       );
     } catch (error) {
-      if (!hasReason(error, "wasSplit")) throw error;
+      if (!hasErrorReason(error, "wasSplit")) throw error;
     }
   }
 

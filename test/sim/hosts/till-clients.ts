@@ -14,7 +14,7 @@ import { isOpError } from "../../../nodehost/index.js";
 import type { ShardMachine } from "../../../nodehost/objects/state/machine.js";
 import type { StoredObject } from "../../../nodehost/objects/state/stored-object.js";
 import { awaitsVersion } from "../../../nodehost/objects/state/task-store.js";
-import { hasReason } from "../../../shared/errors.js";
+import { hasErrorReason } from "../../../shared/errors.js";
 import { unwrapAnswer } from "../../../shared/objects/handle.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import type { Situation } from "./errand-history.js";
@@ -71,7 +71,7 @@ export class TillClients {
     const records = [{ type: "till", key, version: 1, state: encodeValue({ total: 0 }, "state") }];
     await this.#objects
       .operate(shardIn(this.#registry.ranges, key), "import", { records, replace: true })
-      .catch((error: unknown) => assert.ok(hasReason(error, "wasSplit"), String(error)));
+      .catch((error: unknown) => assert.ok(hasErrorReason(error, "wasSplit"), String(error)));
   }
 
   /** Call it when all work has run. */

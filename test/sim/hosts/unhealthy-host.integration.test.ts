@@ -1,7 +1,7 @@
 /** Replicas whose state machines hang or are slow, without masters. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { noOpSession, type ReplicaConfig } from "../../../nodehost/index.js";
 import { diskKvApp } from "./disk-kv.js";
 import { seededRun } from "./seeded-run.js";
@@ -38,7 +38,7 @@ async function started(config: Partial<ReplicaConfig> = {}, options: SimClusterO
 test("a leader whose update hangs transfers leadership within 4 s, and ends the calls of remote clients only", async () => {
   const { cluster, world, leader, leaderFaults, info, write } = await started();
   const host = cluster.host(leader);
-  const watch = host.watch(SHARD, encodeKvQuery({ op: "get", key: kvBytes("a") }))[Symbol.asyncIterator]();
+  const watch = host.watch(SHARD, encodeKvQuery({ op: "get", key: encodeKvText("a") }))[Symbol.asyncIterator]();
   await world.until(watch.next());
   const watchEnded = assert.rejects(watch.next(), { code: "DL_ERR_SHARD_NOT_READY", message: /stalled at entr/ });
   leaderFaults.updateMs = HANGS;

@@ -3,7 +3,7 @@
  * time: each value continues the one before, also on another host and after crashes. The first value of each watch is a
  * linearizable read of the history. In the end every reader has the newest value.
  */
-import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { decodeKvAnswer, encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import type { NodeHost } from "../../../nodehost/index.js";
 import type { Random } from "../../../shared/env/env.js";
 import type { History } from "./history.js";
@@ -74,7 +74,7 @@ export class Watchers {
     const read = this.#history.begin("read", key, "");
     let count = 0;
     try {
-      const query = encodeKvQuery({ op: "get", key: kvBytes(key) });
+      const query = encodeKvQuery({ op: "get", key: encodeKvText(key) });
       for await (const { value, index } of host.watch(SHARD, query, { after: reader.index, timeoutMs: 1_000 })) {
         if (reader.watch !== watch) return;
         const content = value instanceof Uint8Array ? Buffer.from(decodeKvAnswer(value).bytes).toString("utf8") : "";

@@ -3,7 +3,7 @@
  * as real ones, so the master sees the two ends of a leader transfer at different times.
  */
 import type { ShardSpec } from "../../../master/db/index.js";
-import { deriveTiming } from "../../../master/detect/index.js";
+import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { derivePlanConfig, type Plan } from "../../../master/plan/index.js";
 import type { HostRequest, HostResult } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
@@ -55,7 +55,7 @@ export class BalanceWorld extends World {
   #undo: (() => void)[] = [];
 
   constructor(downAfterMs: number, hasLargeShards: boolean) {
-    super(0, undefined, derivePlanConfig(deriveTiming(downAfterMs)));
+    super(0, undefined, derivePlanConfig(deriveDetectorTiming(downAfterMs)));
     this.#shardBytes = hasLargeShards ? LARGE_SHARD_BYTES : 1_000;
     this.stepMs = 1_000;
     this.comparesPlans = false;

@@ -5,14 +5,14 @@
  */
 
 import { MasterState, type ShardRecord, type ShardSpec, stepTargetOf as stepTarget } from "../../../master/db/index.js";
-import { deriveTiming } from "../../../master/detect/index.js";
+import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../../../master/plan/index.js";
-import { matchesHostFilters, parseRules } from "../../../master/plan/placement/placement-rules.js";
+import { matchesHostFilters, parsePlacementRules } from "../../../master/plan/placement/placement-rules.js";
 import type { WriteRefusal } from "../../../shared/types/capacity.js";
 import {
   type ApplyTrouble,
   type ClusterInfo,
-  CONTROL_LEVEL,
+  HOST_REQUEST_LEVEL,
   type HostAction,
   type HostRequest,
   type HostResult,
@@ -20,13 +20,13 @@ import {
   type PeerContact,
   type ShardLoad,
 } from "../../../shared/types/control.js";
-import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import { type Membership, membersOf, quorumSize, roleOf, targetOf } from "../../../shared/types/membership.js";
+import { type Membership, memberAddressOf, membersOf, quorumSize, roleOf } from "../../../shared/types/membership.js";
 import { VERSION } from "../../../shared/version.js";
 import { newlyFatal } from "../../kit/survival.js";
 
-export const TIMING = deriveTiming(5_000);
+export const TIMING = deriveDetectorTiming(5_000);
 export const CONFIG = derivePlanConfig(TIMING);
 export const DEPLOYMENT = 77;
 const CATCH_UP_PER_STEP = 40;
@@ -228,7 +228,7 @@ export class WorldModel {
     const record = this.state.shards.get(shardId);
     if (record?.tombstone === true || this.state.quarantines.get(shardId)?.replicaIds.includes(replicaId)) return;
     const m = this.shards.get(shardId)?.membership;
-    if (m !== undefined && targetOf(m, replicaId) === host.hostId) {
+    if (m !== undefined && memberAddressOf(m, replicaId) === host.hostId) {
       this.violations.push(`member ${replicaId} of shard ${shardId} stopped as a zombie`);
     }
   }
@@ -338,7 +338,7 @@ export class WorldModel {
   raft(shardId: ShardId, shard: WorldShard): void {
     const m = shard.membership;
     const runs = (id: ReplicaId): WorldReplica | undefined => {
-      const host = this.hosts.get(targetOf(m, id) ?? "");
+      const host = this.hosts.get(memberAddressOf(m, id) ?? "");
       const reached = host?.up === true && host.isolatedMs === undefined;
       const replica = reached ? host.replica(shardId, id) : undefined;
       return replica?.running === true && replica.fault === "" ? replica : undefined;
@@ -405,9 +405,9 @@ export class WorldModel {
       directoryFault: host.directoryFault,
       recoveredSequence: 0,
       durableSequence: 0,
-      controlLevel: CONTROL_LEVEL,
+      controlLevel: HOST_REQUEST_LEVEL,
       version: host.version,
-      featureLevel: FEATURE_LEVEL,
+      featureLevel: FEATURE_LEVEL_MAX,
       uptimeMs: this.nowMs - host.startedMs,
       load: { ...host.disk, replicas: clusterInfo.length, leaders: clusterInfo.filter((c) => c.isLeader).length },
     };
@@ -483,7 +483,7 @@ export class WorldModel {
 
   /** Number of non-voting members that the shard should have, by its placement rules or its spec. */
   readersWanted({ spec }: ShardRecord, m: Membership): number {
-    const { groups, cover } = parseRules(spec.placement).rules;
+    const { groups, cover } = parsePlacementRules(spec.placement).rules;
     let wanted = groups.length === 0 ? spec.nonVotings : groups.reduce((sum, group) => sum + group.count, 0);
     for (const host of this.state.hosts.values()) {
       const covered =
@@ -542,7 +542,7 @@ function goOnAlone(
 ): string {
   if (shard === undefined || replica === undefined) return "DL_ERR_SHARD_NOT_FOUND";
   const m = shard.membership;
-  const target = targetOf(m, replicaId);
+  const target = memberAddressOf(m, replicaId);
   const moved = logEnd.index !== replica.match || logEnd.term !== shard.term || lineage !== m.lineage;
   if (moved || target === undefined) return "DL_ERR_FENCED";
   const others = [...membersOf(m)].map(([id]) => id).filter((id) => id !== replicaId);

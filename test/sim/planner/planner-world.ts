@@ -4,22 +4,22 @@
  */
 
 import {
-  applyBytes,
-  type Command,
-  type CommandResult,
-  encodeCommand,
+  applyEncodedMasterCommand,
+  encodeMasterCommand,
+  type MasterCommand,
+  type MasterCommandResult,
   type ShardSpec,
 } from "../../../master/db/index.js";
-import { type DetectTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
+import { type DetectorTiming, FailureDetector, ReportStore, registeredHosts } from "../../../master/detect/index.js";
 import {
   DirtyShards,
-  NO_MEMORY,
+  EMPTY_PLAN_MEMORY,
   type Plan,
   type PlanConfig,
   type PlanMemory,
   type PlanView,
   placeNewShard,
-  plan,
+  runPlanningPass,
 } from "../../../master/plan/index.js";
 import { assert } from "../../../shared/assert.js";
 import type { HostRequest, HostResult } from "../../../shared/types/control.js";
@@ -35,11 +35,11 @@ export class WorldMaster {
   reports: ReportStore;
   /** The rotation is off, because it would check every shard of a small world and hide missed changes. */
   dirtyShards = new DirtyShards(0);
-  memory: PlanMemory = NO_MEMORY;
+  memory: PlanMemory = EMPTY_PLAN_MEMORY;
   readonly refusals = new Map<string, HostResult>();
   linked = true;
 
-  constructor(timing: DetectTiming, nowMs: number) {
+  constructor(timing: DetectorTiming, nowMs: number) {
     this.reports = new ReportStore(timing.reportIntervalMs);
     this.detector = new FailureDetector(timing, nowMs);
     this.detector.onLink(true, nowMs);
@@ -55,9 +55,9 @@ export class World extends WorldModel {
   /** The answer of the planner module. */
   placements: readonly ShardPlacement[] = [];
   /** All commands, and all requests that reached a host, for assertions. */
-  readonly commands: Command[] = [];
+  readonly commands: MasterCommand[] = [];
   readonly requests: HostRequest[] = [];
-  readonly results: CommandResult[] = [];
+  readonly results: MasterCommandResult[] = [];
   /** Return true to drop a request or a commit. */
   lose: (what: "request" | "commit") => boolean = () => false;
   lastPlan: Plan | undefined;
@@ -107,15 +107,15 @@ export class World extends WorldModel {
     return world;
   }
 
-  createShard(spec: Partial<ShardSpec> = {}, clientKey = ""): CommandResult {
+  createShard(spec: Partial<ShardSpec> = {}, clientKey = ""): MasterCommandResult {
     const full = specOf(spec);
     const placement = placeNewShard(this.view(), full, 1);
     if (!("places" in placement)) throw new Error(placement.reason);
     return this.commit({ kind: "createShard", clientKey, spec: full, places: placement.places, atMs: this.nowMs });
   }
 
-  commit(command: Command): CommandResult {
-    const result = applyBytes(this.state, encodeCommand(command));
+  commit(command: MasterCommand): MasterCommandResult {
+    const result = applyEncodedMasterCommand(this.state, encodeMasterCommand(command));
     this.commands.push(command);
     this.results.push(result);
     return result;
@@ -147,7 +147,7 @@ export class World extends WorldModel {
     this.master().detector.onLeadership(false, this.nowMs);
     this.leading = to;
     this.term += 1;
-    this.master().memory = NO_MEMORY;
+    this.master().memory = EMPTY_PLAN_MEMORY;
     this.master().dirtyShards.clear();
     this.master().detector.onLeadership(true, this.nowMs);
   }
@@ -209,12 +209,12 @@ export class World extends WorldModel {
     const view = this.view();
     const shardsToCheck = master.dirtyShards.shardsToCheck(view, master.reports.takeChanged());
     const { waiting } = master.dirtyShards;
-    const decided = plan({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, 7);
+    const decided = runPlanningPass({ ...view, shardsToCheck, waiting }, view.detector.effectiveMs, 7);
     master.dirtyShards.settle(decided);
     // The live loop checks only changed shards, and must reach the same plan as a check of all. Only in a long backlog
     // may it notice a timeout a few passes later.
     if (this.comparesPlans && !waiting?.size) {
-      const full = plan(view, view.detector.effectiveMs, 7);
+      const full = runPlanningPass(view, view.detector.effectiveMs, 7);
       assert(textOf(decided) === textOf(full), "a plan for some shards differs from one for all");
     }
     master.detector.onCoverage(decided.coverage.led, decided.coverage.shards);

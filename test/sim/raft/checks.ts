@@ -4,7 +4,7 @@
  * advanced" or "a leader was elected" from node state, and updates the ledger.
  */
 import type { RequestState } from "../../../nodehost/engine/requests/requests.js";
-import type { Dropped, RaftUpdate, ReadState, TransferResult } from "../../../nodehost/raft/types.js";
+import type { DroppedRequests, LeaderTransferResult, RaftUpdate, ReadState } from "../../../nodehost/raft/types.js";
 import type { Message, SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey } from "../../../shared/types/ids.js";
 import type { DecodedEntry, MachineState, SessionOutcome } from "./machine.js";
@@ -131,7 +131,7 @@ export class Checks implements ChecksPort {
     for (const invariant of this.#lists.reads) invariant.onRead(node, key);
   }
 
-  dropped(node: SimNode, dropped: Dropped): void {
+  dropped(node: SimNode, dropped: DroppedRequests): void {
     for (const invariant of this.#lists.dropped) invariant.onDropped(node, dropped);
   }
 
@@ -139,7 +139,7 @@ export class Checks implements ChecksPort {
     for (const invariant of this.#lists.transfer) invariant.onTransfer(node, target);
   }
 
-  transferred(node: SimNode, result: TransferResult): void {
+  transferred(node: SimNode, result: LeaderTransferResult): void {
     const { ledger } = this.#world;
     if (result.outcome === "done") ledger.transfersDone += 1;
     else ledger.transfersAborted += 1;

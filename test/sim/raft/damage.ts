@@ -4,7 +4,12 @@
  * (docs/reference/guarantees.md, limits).
  */
 
-import { FrameParser, FramePart, segmentSeed, WAL_BLOCK_BYTES } from "../../../nodehost/logdb/wal-format.js";
+import {
+  FrameHeaderCopy,
+  FrameParser,
+  segmentChecksumSeed,
+  WAL_BLOCK_BYTES,
+} from "../../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, SEGMENTS_ROW, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
 import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import type { Crc32 } from "../../../shared/codec/crc32.js";
@@ -119,11 +124,11 @@ function framesOf({ device, dataSetId, crc32 }: Target): Frame[] {
     const path = `/wal/${segmentFileName(id)}`;
     const bytes = device.files.peek(path);
     if (bytes === undefined) continue;
-    const seed = segmentSeed(crc32, dataSetId, id, generation);
+    const seed = segmentChecksumSeed(crc32, dataSetId, id, generation);
     const parser = new FrameParser(bytes, { id, generation, seed }, crc32);
     for (let block = 0; block < parser.blockCount; ) {
       const header = parser.header(block);
-      const head = header?.part === FramePart.Head ? header : undefined;
+      const head = header?.part === FrameHeaderCopy.Head ? header : undefined;
       if (head !== undefined) {
         const length = head.frameBlocks * WAL_BLOCK_BYTES;
         frames.push({ path, start: block * WAL_BLOCK_BYTES, length, sequence: head.sequence });

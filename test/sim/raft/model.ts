@@ -4,14 +4,14 @@
  */
 import type { RequestState } from "../../../nodehost/engine/requests/requests.js";
 import type {
-  Dropped,
-  Output,
+  DroppedRequests,
+  LeaderTransferResult,
   RaftCore,
   RaftDeps,
+  RaftOutput,
   RaftUpdate,
   ReadState,
-  SnapshotRequest,
-  TransferResult,
+  SnapshotSendRequest,
 } from "../../../nodehost/raft/types.js";
 import type { SessionTable } from "../../../nodehost/rsm/sessions.js";
 import type { BlockBody, EntryBlock, EntrySession, EntryType } from "../../../shared/raft/block.js";
@@ -244,7 +244,7 @@ export interface RequestDriverPort {
 export interface NetworkPort {
   send(message: Message): void;
   deliver(message: Message): boolean;
-  sendSnapshot(node: SimNode, request: SnapshotRequest, meta: SnapshotMeta | undefined): void;
+  sendSnapshot(node: SimNode, request: SnapshotSendRequest, meta: SnapshotMeta | undefined): void;
   /** Delivers a small message that does not belong to Raft. */
   carry(from: ReplicaId, to: ReplicaId, call: (receiver: SimNode) => void): void;
   cut(from: ReplicaId, to: ReplicaId): void;
@@ -259,7 +259,7 @@ export interface NetworkPort {
 }
 
 export interface NemesisPort {
-  crashPoint(node: SimNode, out: Output): CrashPoint;
+  crashPoint(node: SimNode, out: RaftOutput): CrashPoint;
   crash(node: SimNode, why: string): void;
   becameLeader(node: SimNode): void;
   committed(node: SimNode): void;
@@ -303,9 +303,9 @@ export interface ChecksPort {
   restored(node: SimNode, meta: SnapshotMeta, state: MachineState): void;
   answered(node: SimNode, key: RequestKey, index: Index): void;
   reads(node: SimNode, key: RequestKey): void;
-  dropped(node: SimNode, dropped: Dropped): void;
+  dropped(node: SimNode, dropped: DroppedRequests): void;
   transferBegan(node: SimNode, target: ReplicaId): void;
-  transferred(node: SimNode, result: TransferResult): void;
+  transferred(node: SimNode, result: LeaderTransferResult): void;
   readState(node: SimNode, read: ReadState): void;
   removed(node: SimNode, why: string): void;
   requested(node: SimNode, request: RequestState, first: RequestKey | undefined): void;
@@ -343,11 +343,11 @@ export interface Invariant {
   onAnswer?(node: SimNode, key: RequestKey, index: Index): void;
   /** The node is about to request a read. */
   onRead?(node: SimNode, key: RequestKey): void;
-  onDropped?(node: SimNode, dropped: Dropped): void;
+  onDropped?(node: SimNode, dropped: DroppedRequests): void;
   /** The node accepted a leadership transfer. */
   onTransfer?(node: SimNode, target: ReplicaId): void;
   /** The node reported the end of a transfer. */
-  onTransferred?(node: SimNode, result: TransferResult): void;
+  onTransferred?(node: SimNode, result: LeaderTransferResult): void;
   onReadState?(node: SimNode, read: ReadState): void;
   onRemoved?(node: SimNode, why: string): void;
   /** A client made a request. `first` is the key of the first command of a proposal. */

@@ -3,7 +3,7 @@
  * crashes are triggered by what a node is doing (granting a vote, an append not yet written, …), because random times
  * rarely hit these moments.
  */
-import type { Output } from "../../../nodehost/raft/types.js";
+import type { RaftOutput } from "../../../nodehost/raft/types.js";
 import { MessageType } from "../../../shared/raft/message.js";
 import type { Fault } from "./fault-counts.js";
 import type { CrashPoint, NemesisPort, SimNode, World } from "./model.js";
@@ -41,7 +41,7 @@ export class Nemesis implements NemesisPort {
 
   // Attacks triggered by what a node is doing.
 
-  crashPoint(node: SimNode, out: Output): CrashPoint {
+  crashPoint(node: SimNode, out: RaftOutput): CrashPoint {
     const { options, faults, ambush } = this.#world;
     if (!faults) return "none";
     const writes = out.update !== undefined || out.messages[0]?.type === MessageType.ReplicateResp;
@@ -201,7 +201,7 @@ export class Nemesis implements NemesisPort {
   }
 }
 
-function aboutVotes(node: SimNode, out: Output): boolean {
+function aboutVotes(node: SimNode, out: RaftOutput): boolean {
   if (
     out.update !== undefined &&
     out.update.hardState.vote !== 0 &&

@@ -3,7 +3,7 @@
  * cut in one or both directions.
  */
 
-import type { SnapshotRequest } from "../../../nodehost/raft/types.js";
+import type { SnapshotSendRequest } from "../../../nodehost/raft/types.js";
 import {
   type InstallSnapshotMessage,
   type Message,
@@ -115,7 +115,7 @@ export class Network implements NetworkPort {
   }
 
   /** Sends the newest recorded snapshot of `node`, and reports the result to the sender. */
-  sendSnapshot(node: SimNode, request: SnapshotRequest, meta: SnapshotMeta | undefined): void {
+  sendSnapshot(node: SimNode, request: SnapshotSendRequest, meta: SnapshotMeta | undefined): void {
     const world = this.#world;
     const r = this.#random;
     const delay = world.faults ? this.#delay() + r.int(1 + world.options.electionTimeoutMs) : 2;
@@ -132,7 +132,7 @@ export class Network implements NetworkPort {
   }
 
   /** An on-disk machine has no complete snapshot file, so its present state is sent. */
-  #stream(node: SimNode, request: SnapshotRequest): void {
+  #stream(node: SimNode, request: SnapshotSendRequest): void {
     const state = node.applier.streamState();
     if (state === undefined) {
       node.snapshotSent(request.to, 0, false);
@@ -144,7 +144,7 @@ export class Network implements NetworkPort {
     });
   }
 
-  #install(node: SimNode, request: SnapshotRequest, meta: SnapshotMeta): void {
+  #install(node: SimNode, request: SnapshotSendRequest, meta: SnapshotMeta): void {
     const { term, to } = request;
     const { lineage } = meta.membership;
     const type = MessageType.InstallSnapshot;

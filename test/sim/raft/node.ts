@@ -2,7 +2,7 @@
  * One simulated replica: the real Raft core, and a small engine around it that collects the output, writes, sends,
  * applies and restores in the order that the core requires. Disk, clock and crash points belong to the simulator.
  */
-import type { Output, RaftCore, RaftStart } from "../../../nodehost/raft/types.js";
+import type { RaftCore, RaftOutput, RaftStartState } from "../../../nodehost/raft/types.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
 import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
 import type { Message, SnapshotMeta } from "../../../shared/raft/message.js";
@@ -128,7 +128,7 @@ export class ReplicaNode implements SimNode {
     this.touched();
   }
 
-  #startState(): RaftStart {
+  #startState(): RaftStartState {
     const { disk, applier } = this;
     const first = Math.max(disk.log.first, applier.applied + 1);
     return {
@@ -285,7 +285,7 @@ export class ReplicaNode implements SimNode {
     this.touched();
   }
 
-  #perform(out: Output): void {
+  #perform(out: RaftOutput): void {
     const { checks, nemesis, trace, now } = this.world;
     if (out.update !== undefined) {
       checks.beforeAppend(this, out.update);
@@ -327,7 +327,7 @@ export class ReplicaNode implements SimNode {
   }
 
   /** Writes, then sends, unless the crash point is between the two. */
-  #emit(out: Output, crashPoint: CrashPoint): void {
+  #emit(out: RaftOutput, crashPoint: CrashPoint): void {
     if (out.update !== undefined) this.#write(out, out.update.sequence);
     if (crashPoint !== "beforeSend") this.#send(out.messages);
   }
@@ -339,7 +339,7 @@ export class ReplicaNode implements SimNode {
     }
   }
 
-  #updateView(out: Output): void {
+  #updateView(out: RaftOutput): void {
     const { view } = this;
     if (out.update?.snapshot !== undefined) {
       const { meta, reset } = out.update.snapshot;
@@ -349,7 +349,7 @@ export class ReplicaNode implements SimNode {
     if (out.update !== undefined) view.append(out.update.blocks);
   }
 
-  #write(out: Output, sequence: number): void {
+  #write(out: RaftOutput, sequence: number): void {
     const done = (): void => {
       if (this.core === undefined || this.world.ambush.crashAt(5, this)) return;
       this.core.persisted(sequence);

@@ -6,15 +6,20 @@
  * A crash answers no request: the next start begins with empty tables.
  */
 
-import { PendingTransfers } from "../../../nodehost/engine/requests/leader-transfer.js";
+import { PendingLeadershipTransfer } from "../../../nodehost/engine/requests/leader-transfer.js";
 import { PendingProposals, PendingReads } from "../../../nodehost/engine/requests/pending.js";
 import { ProposalQueue } from "../../../nodehost/engine/requests/proposal-queue.js";
-import { dropError, type RequestKind, RequestState, timeoutError } from "../../../nodehost/engine/requests/requests.js";
-import type { Dropped, ReadState, TransferResult } from "../../../nodehost/raft/types.js";
+import {
+  droppedRequestError,
+  type RequestKind,
+  RequestState,
+  timeoutError,
+} from "../../../nodehost/engine/requests/requests.js";
+import type { DroppedRequests, LeaderTransferResult, ReadState } from "../../../nodehost/raft/types.js";
 import { compress } from "../../../nodehost/rsm/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { BlockBuilder, type EntrySession, EntryType } from "../../../shared/raft/block.js";
-import { compressBody } from "../../../shared/raft/compressed-block.js";
+import { compressBlockBody } from "../../../shared/raft/compressed-block.js";
 import type { Index, ReplicaId, RequestKey } from "../../../shared/types/ids.js";
 import { keyNumber, type SessionOutcome } from "./machine.js";
 import { DESK_TICK_MS, type RequestDriverPort, SHARD_ID, type SimNode } from "./model.js";
@@ -27,7 +32,7 @@ export class RequestDriver implements RequestDriverPort {
   readonly #builder = new BlockBuilder();
   #proposals = new PendingProposals();
   #reads: PendingReads;
-  #transfers = new PendingTransfers();
+  #transfers = new PendingLeadershipTransfer();
   #queue: ProposalQueue;
   /** Next proposal sequence of this start; all lower ones are used. */
   #nextSequence = 1;
@@ -51,7 +56,7 @@ export class RequestDriver implements RequestDriverPort {
     const { world, id } = this.#node;
     const isCompressing = ((world.options.compressFlips >>> id) & 1) === 1;
     if (!isCompressing) return new ProposalQueue(this.#builder);
-    return new ProposalQueue(this.#builder, (body) => compressBody(body, compress, Number.NEGATIVE_INFINITY));
+    return new ProposalQueue(this.#builder, (body) => compressBlockBody(body, compress, Number.NEGATIVE_INFINITY));
   }
 
   #newReads(): PendingReads {
@@ -70,7 +75,7 @@ export class RequestDriver implements RequestDriverPort {
   open(): void {
     this.#proposals = new PendingProposals();
     this.#reads = this.#newReads();
-    this.#transfers = new PendingTransfers();
+    this.#transfers = new PendingLeadershipTransfer();
     this.#queue = this.#newQueue();
     this.#nextSequence = 1;
     this.#lastRead = undefined;
@@ -225,14 +230,14 @@ export class RequestDriver implements RequestDriverPort {
     this.#reads.release(index);
   }
 
-  dropped({ kind, firstKey, count, reason }: Dropped): void {
+  dropped({ kind, firstKey, count, reason }: DroppedRequests): void {
     if (firstKey.replicaId !== this.#node.id || firstKey.incarnation !== this.#node.incarnation) return;
-    const error = dropError(reason);
+    const error = droppedRequestError(reason);
     if (kind === "readIndex") this.#reads.drop(firstKey.sequence, error);
     else this.#proposals.drop(firstKey.sequence, count, error);
   }
 
-  transferred(result: TransferResult): void {
+  transferred(result: LeaderTransferResult): void {
     this.#transfers.ended(result);
   }
 

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
 import { test } from "node:test";
 import { Raft } from "../../../nodehost/raft/raft.js";
-import type { Output, RaftCore } from "../../../nodehost/raft/types.js";
+import type { RaftCore, RaftOutput } from "../../../nodehost/raft/types.js";
 import { type Message, MessageType } from "../../../shared/raft/message.js";
 import { activeOptions, calmOptions, checkOverrides } from "./calm.js";
 import type { CoreFactory } from "./model.js";
@@ -24,7 +24,7 @@ const planted: CoreFactory = (deps) => {
     message.type === MessageType.ReplicateResp && !message.rejected && message.index < raft.last
       ? { ...message, index: raft.last }
       : message;
-  const takeOutput = (): Output => {
+  const takeOutput = (): RaftOutput => {
     const out = raft.takeOutput();
     return { ...out, messages: out.messages.map(claim) };
   };

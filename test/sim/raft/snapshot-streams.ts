@@ -3,7 +3,7 @@
  * store writes it; only then does its core receive InstallSnapshot, as in the engine. Faults that a real connection
  * rules out (an altered byte; a chunk lost, duplicated or moved) also happen: the store must refuse such a file.
  */
-import type { SnapshotRequest } from "../../../nodehost/raft/types.js";
+import type { SnapshotSendRequest } from "../../../nodehost/raft/types.js";
 import { type InstallSnapshotMessage, MessageType, type SnapshotMeta } from "../../../shared/raft/message.js";
 import { SHARD_ID, type SimNode, Violation, type World } from "./model.js";
 import type { Prng } from "./prng.js";
@@ -28,7 +28,7 @@ interface Landing {
   readonly to: SimNode;
   /** The sender's start (its epoch) that sends the snapshot. */
   readonly epoch: number;
-  readonly request: SnapshotRequest;
+  readonly request: SnapshotSendRequest;
   readonly meta: SnapshotMeta;
 }
 
@@ -48,7 +48,7 @@ export class SnapshotStreams {
   }
 
   /** Sends a recorded snapshot over an open connection. Both ends may crash at any time. */
-  send(node: SimNode, request: SnapshotRequest, meta: SnapshotMeta): void {
+  send(node: SimNode, request: SnapshotSendRequest, meta: SnapshotMeta): void {
     const sent = this.#once(node, request, meta);
     node.snapshots.read(meta, (file) => {
       if (file === undefined) sent(false);
@@ -57,12 +57,12 @@ export class SnapshotStreams {
   }
 
   /** Sends a snapshot file that is stored nowhere. */
-  sendFile(node: SimNode, request: SnapshotRequest, what: { meta: SnapshotMeta; file: Uint8Array }): void {
+  sendFile(node: SimNode, request: SnapshotSendRequest, what: { meta: SnapshotMeta; file: Uint8Array }): void {
     this.#carry(node, request, { ...what, sent: this.#once(node, request, what.meta) });
   }
 
   /** Returns a function that reports the result to the sender, at most once. */
-  #once(node: SimNode, request: SnapshotRequest, meta: SnapshotMeta): (ok: boolean) => void {
+  #once(node: SimNode, request: SnapshotSendRequest, meta: SnapshotMeta): (ok: boolean) => void {
     const world = this.#world;
     const epoch = node.epoch;
     let ended = false;
@@ -76,7 +76,7 @@ export class SnapshotStreams {
   }
 
   /** Transfers the file, possibly with a fault. */
-  #carry(node: SimNode, request: SnapshotRequest, { meta, file, sent }: Sending): void {
+  #carry(node: SimNode, request: SnapshotSendRequest, { meta, file, sent }: Sending): void {
     const world = this.#world;
     const target = world.node(request.to);
     const commit = target?.core?.commit;

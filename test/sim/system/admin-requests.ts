@@ -3,9 +3,9 @@
  * are drained and put into maintenance, replicas and leaders are moved to a host, and many shards, the settings and the
  * planner module are changed. The leading master commits a request; one that gets lost is not repeated.
  */
-import type { Command, ShardSpec } from "../../../master/db/index.js";
+import type { MasterCommand, ShardSpec } from "../../../master/db/index.js";
 import type { Master } from "../../../master/loop/index.js";
-import { placeNewShard, requestLeader, requestMove } from "../../../master/plan/index.js";
+import { placeNewShard, prepareReplicaMove, validateLeaderTransfer } from "../../../master/plan/index.js";
 import { changeShards } from "../../../shared/client/masters/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -104,7 +104,7 @@ export class AdminRequests {
   }
 
   /** Repeats a command until the leading master's state shows that nothing is left to do. */
-  async insist(wanted: () => Command | undefined): Promise<void> {
+  async insist(wanted: () => MasterCommand | undefined): Promise<void> {
     const { world } = this.#system;
     for (let attempt = 0; attempt < 100; attempt++) {
       const master = this.#system.leader()?.master;
@@ -122,7 +122,7 @@ export class AdminRequests {
     return Math.floor(this.#system.world.nowMs);
   }
 
-  #commit(master: Master, command: Command): boolean {
+  #commit(master: Master, command: MasterCommand): boolean {
     return this.#follow(
       command.kind,
       master.store.propose(command).then(({ code }) => code),
@@ -199,10 +199,10 @@ export class AdminRequests {
     if (view === undefined || from === undefined) return false;
     try {
       if (members.includes(to)) {
-        master.loop.requestLeader(shardId, requestLeader(view, shardId, to).replicaId);
+        master.loop.requestLeader(shardId, validateLeaderTransfer(view, shardId, to).replicaId);
         return true;
       }
-      const { command } = requestMove(view, { shardId, from, to, why: "simulated" });
+      const { command } = prepareReplicaMove(view, { shardId, from, to, why: "simulated" });
       return command !== undefined && this.#commit(master, command);
     } catch (error) {
       if (!isOpError(error)) throw error;

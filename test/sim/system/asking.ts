@@ -6,7 +6,7 @@ import type { SilentHostProbeFunction } from "../../../master/loop/silent-hosts.
 import { ASK_MS, RELAY_MS } from "../../../shared/client/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
-import { hostAnswerOf } from "../../../shared/types/host-answer.js";
+import { buildHostProbeAnswer } from "../../../shared/types/host-answer.js";
 import type { HostId } from "../../../shared/types/ids.js";
 import type { SimCluster } from "../hosts/sim-cluster.js";
 
@@ -42,7 +42,7 @@ export function askHostFrom(system: Machines, master: number, env: Env): SilentH
       const state = isOpen()
         ? system.cluster.machine(target).host?.getNodeHostInfo({ skipStateHash: true })
         : undefined;
-      if (state !== undefined) return hostAnswerOf({ ...state, ...state.identity });
+      if (state !== undefined) return buildHostProbeAnswer({ ...state, ...state.identity });
       if (env.now() + RETRY_MS > endMs) break;
       await new Promise<void>((resolve) => env.timers.after(RETRY_MS, resolve));
     }

@@ -8,7 +8,7 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
-  kvBytes,
+  encodeKvText,
 } from "../../../nodehost/apps/index.js";
 import { isOpError, type NodeHost, type RequestState } from "../../../nodehost/index.js";
 import { type HostClient, ShardClient, ShardRegistry } from "../../../shared/client/index.js";
@@ -19,7 +19,7 @@ import type { Ledger } from "./ledger.js";
 import type { SimSystem } from "./system.js";
 
 const FILLER_BYTES = 100_000;
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("x") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("x") });
 
 export class Clients {
   readonly history = new History();
@@ -107,7 +107,7 @@ export class Clients {
     const limit = { timeoutMs: 20 * this.#system.options.rttMs };
     if (operation.kind === "read") operation.seen = textOf(await client.read(shardId, QUERY, limit));
     else {
-      const command = encodeKvCommand({ op: "append", key: kvBytes("x"), value: kvBytes(operation.value) });
+      const command = encodeKvCommand({ op: "append", key: encodeKvText("x"), value: encodeKvText(operation.value) });
       operation.lengthAfter = decodeKvNumber((await client.propose(shardId, command, limit)).data);
     }
   }

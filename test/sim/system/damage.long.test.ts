@@ -1,14 +1,14 @@
 /** What hosts and masters do about state machines with damaged data, in the whole system on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { shardDetails, stallLines } from "../../../master/views/shard-views.js";
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { describeTroubledReplicas, shardDetails } from "../../../master/views/shard-views.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { textOf } from "./ledger.js";
 import { drawOptions, type SystemOptions } from "./options.js";
 import { SystemRun } from "./seeded-run.js";
 
 const SHARD = 1;
-const QUERY = encodeKvQuery({ op: "get", key: kvBytes("x") });
+const QUERY = encodeKvQuery({ op: "get", key: encodeKvText("x") });
 /** Longer than a replacement takes, so that a repair which waits for it fails these tests. */
 const DOWN_AFTER_MS = 20_000;
 
@@ -43,8 +43,11 @@ async function begun(given: Partial<SystemOptions>) {
 test("a damaged leader transfers leadership, is reported, and is replaced without a wait", async () => {
   const { run, system, world, led, voters, leader, plan, damage, isHealedOf, assertSafe } = await begun({});
   const replicaId = damage(led);
-  await world.when("the masters name it", () => stallLines(plan()).length > 0, 5_000);
-  assert.match(stallLines(plan()).join(), /is damaged \(a simulated record does not have its checksum\)$/);
+  await world.when("the masters name it", () => describeTroubledReplicas(plan()).length > 0, 5_000);
+  assert.match(
+    describeTroubledReplicas(plan()).join(),
+    /is damaged \(a simulated record does not have its checksum\)$/,
+  );
   await world.when("another voter leads", () => (leader() ?? led) !== led, 3_000);
   await world.when("it is replaced", isHealedOf([replicaId]), 15_000);
   assert.deepEqual([voters().length, voters().includes(led)], [3, false]);
@@ -103,7 +106,8 @@ test("if all replicas are damaged, they keep serving, and are reported", async (
       .events.filter(({ kind }) => kind === "shard.damaged") ?? [];
   assert.equal(events.at(-1)?.text.match(/is damaged/g)?.length, 3);
   assert.equal(
-    stallLines(plan()).filter((line) => /keeps serving because no other voter is healthy/.test(line)).length,
+    describeTroubledReplicas(plan()).filter((line) => /keeps serving because no other voter is healthy/.test(line))
+      .length,
     3,
   );
   assert.deepEqual([textOf(membership()), shown().state], [before, "degraded"]);
@@ -115,7 +119,7 @@ test("if all replicas are damaged, they keep serving, and are reported", async (
 test("a damaged replica that is the only one of its shard resumes serving immediately", async () => {
   const { system, world, led, plan, damage, assertSafe } = await begun({ voters: 1 });
   damage(led, "DL_ERR_LOGDB_CORRUPT");
-  await world.when("the masters name it", () => /keeps serving/.test(stallLines(plan()).join()), 5_000);
+  await world.when("the masters name it", () => /keeps serving/.test(describeTroubledReplicas(plan()).join()), 5_000);
   await system.cluster.put(led, "y", "1", SHARD);
   assertSafe();
 });

@@ -1,7 +1,7 @@
 /** Dead hosts that hold nothing, in the whole system on virtual time. M20 checks each automatic removal. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Command } from "../../../master/db/index.js";
+import type { MasterCommand } from "../../../master/db/index.js";
 import { hostList } from "../../../master/views/views.js";
 import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { seedsOf } from "../../kit/volume.js";
@@ -26,7 +26,7 @@ async function afterDeath(seed: number, given: Partial<SystemOptions>) {
   const isDownAndEmpty = (): boolean =>
     view()?.detector.hosts.get(hostId)?.state === "Down" && !view()?.db.placedCounts.get(hostId);
   await world.when("the host is down and empty", isDownAndEmpty, 6 * DOWN_MS);
-  const commit = async (command: Command): Promise<void> => {
+  const commit = async (command: MasterCommand): Promise<void> => {
     await world.when("a master leads", () => view() !== undefined, 6 * DOWN_MS);
     await world.until((system.leader() ?? assert.fail()).master.store.commit(command));
   };

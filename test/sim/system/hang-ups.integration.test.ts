@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { PassThrough } from "node:stream";
 import { test } from "node:test";
 import { CallerTimeoutEstimator } from "../../../nodehost/objects/http/hang-ups.js";
-import { connectWith } from "../../../shared/client/objects/connect.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
 import { LoadRun } from "./load-run.js";
 
@@ -22,7 +22,7 @@ const WAIT_MS = 2_000;
 
 async function openGateway(run: LoadRun): Promise<(number: number) => Request> {
   const { world, apiAddresses, cluster } = run.system;
-  const client = await connectWith(run.system.clientAccess(), apiAddresses, {});
+  const client = await connectWithAccess(run.system.clientAccess(), apiAddresses, {});
   const hangUps = new CallerTimeoutEstimator(() => world.nowMs, { droppedHttpCalls: 0 }, 10_000);
   return (number) => {
     const key = `key${number}`;

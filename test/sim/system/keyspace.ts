@@ -3,14 +3,14 @@
  * counts in one object, which tells its neighbour of every step. Calls and messages go through the real object client.
  */
 
-import { type KeyspaceRecord, openSplits, slotRangesOfKeyspace } from "../../../master/db/index.js";
+import { type KeyspaceRecord, listOpenSplits, slotRangesOfKeyspace } from "../../../master/db/index.js";
 import { explainGrowth } from "../../../master/plan/index.js";
 import { type App, isOpError, type NodeHost } from "../../../nodehost/index.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
-import { SlotCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import { type CommandContext, defineObject, objectApp, objectCalls } from "../../../nodehost/objects.js";
 import { defined } from "../../../shared/assert.js";
-import { connectWith } from "../../../shared/client/objects/connect.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import type { ObjectHandle } from "../../../shared/objects/define.js";
@@ -79,7 +79,7 @@ export class SimKeyspace {
     if (this.#system.options.keyspace === "memory") return objectApp(OBJECTS_APP, [Counter]);
     const lmdb = this.#lmdbs.get(number) ?? new SimLmdb();
     this.#lmdbs.set(number, lmdb);
-    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
+    const options = { cache: new TableCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
     const types = new Map([[Counter.name, Counter]]);
     return {
       name: OBJECTS_APP,
@@ -108,7 +108,7 @@ export class SimKeyspace {
 
   async startClients(): Promise<void> {
     const system = this.#system;
-    this.#client = await system.world.until(connectWith(system.clientAccess(), system.apiAddresses, {}));
+    this.#client = await system.world.until(connectWithAccess(system.clientAccess(), system.apiAddresses, {}));
     for (const [at, key] of KEYS.entries()) void this.#count(key, KEYS[(at + 1) % KEYS.length] ?? key);
   }
 
@@ -133,7 +133,7 @@ export class SimKeyspace {
 
   cancelSplit(): void {
     const db = this.#system.leader()?.master.store.view();
-    for (const { splitId: operationId } of db === undefined ? [] : openSplits(db)) {
+    for (const { splitId: operationId } of db === undefined ? [] : listOpenSplits(db)) {
       void this.#isTaken("cancel", adminOf(this.#system)(MASTER_SERVICE.cancelOperation, { operationId }));
     }
   }

@@ -2,7 +2,7 @@
  * Faults that never end, and the choice of the machines that get them. The other machines are the healthy core: a
  * majority of the masters, and so many hosts that the faulty ones are no large outage.
  */
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { Ledger } from "./ledger.js";
 import type { SimSystem } from "./system.js";
@@ -133,7 +133,7 @@ export class LastingFaults {
     cluster.env.timers.every(timing.downMs, () => {
       for (const shardId of shardIds) {
         try {
-          machine.host?.staleRead(shardId, encodeKvQuery({ op: "get", key: kvBytes("x") }));
+          machine.host?.staleRead(shardId, encodeKvQuery({ op: "get", key: encodeKvText("x") }));
         } catch (error) {
           if (!isOpError(error)) throw error;
         }

@@ -6,7 +6,7 @@
  * The manual also says which hosts may keep their replicas. `mustLeave` has those limits, and nothing else is excused.
  */
 import { type ShardRecord, stepTargetOf } from "../../../master/db/index.js";
-import { waitsText } from "../../../master/plan/index.js";
+import { describeWaitReasons } from "../../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { membersOf, quorumSize } from "../../../shared/types/membership.js";
 import { type CalmSight, records } from "./calm.js";
@@ -101,7 +101,7 @@ export function whyUnderReplicated(sight: CalmSight, faults: LastingByMachine): 
     const why = isPromised(sight, faults, shard.shardId) ? whyShardIsWeak(sight, faults, shard) : "";
     if (why === "") continue;
     const status = sight.system.leader()?.master.loop.lastPlan?.shards.find(({ shardId }) => shardId === shard.shardId);
-    return `V11: shard ${shard.shardId}: ${why}; the masters say: ${status?.doing}; ${waitsText(status?.waits ?? [])}`;
+    return `V11: shard ${shard.shardId}: ${why}; the masters say: ${status?.doing}; ${describeWaitReasons(status?.waits ?? [])}`;
   }
   return "";
 }

@@ -11,16 +11,16 @@ import {
   decodeKvNumber,
   encodeKvCommand,
   encodeKvQuery,
-  kvBytes,
+  encodeKvText,
 } from "../../../nodehost/apps/index.js";
 import { type App, type NodeHost, noOpSession } from "../../../nodehost/index.js";
 import { DiskObjectMachine } from "../../../nodehost/objects/state/disk-machine.js";
-import { SlotCache } from "../../../nodehost/objects/table/slot-cache.js";
+import { TableCache } from "../../../nodehost/objects/table/slot-cache.js";
 import { objectApp, objectCalls } from "../../../nodehost/objects.js";
-import type { DiskHostEnv } from "../../../nodehost/rsm/state-machine.js";
+import type { OnDiskStateMachineEnv } from "../../../nodehost/rsm/state-machine.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry, type ShardSession } from "../../../shared/client/index.js";
-import { connectWith } from "../../../shared/client/objects/connect.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import type { ObjectClient } from "../../../shared/client/objects/object-client.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
@@ -84,7 +84,7 @@ const CACHE_BYTES = 64 * 1024 * 1024;
 
 /** Behaves as on a host with many shards on disk, whose transactions are small. Large ones would make a run slow. */
 class CrowdedMachine extends DiskObjectMachine {
-  override useHostEnv(env: DiskHostEnv): void {
+  override useHostEnv(env: OnDiskStateMachineEnv): void {
     for (let others = 0; others < 256; others++) env.changes?.open();
     super.useHostEnv(env);
   }
@@ -134,7 +134,7 @@ export class LoadRun extends SystemRun {
     const { world, apiAddresses } = this.system;
     const open = async (): Promise<Client> => {
       const access = this.system.clientAccess();
-      const objects = await connectWith(access, apiAddresses, {});
+      const objects = await connectWithAccess(access, apiAddresses, {});
       return { objects, shards: new ShardClient(await ShardRegistry.open(apiAddresses, access)) };
     };
     this.#clients = await world.until(Promise.all(Array.from({ length: Math.max(1, count) }, open)));
@@ -208,7 +208,7 @@ export class LoadRun extends SystemRun {
     if (storage === "memory") return objectApp(OBJECTS_APP, [journal]);
     const lmdb = this.lmdbs.get(number) ?? new SimLmdb();
     this.lmdbs.set(number, lmdb);
-    const options = { cache: new SlotCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
+    const options = { cache: new TableCache(CACHE_BYTES), openLmdb: lmdb.openerOf(env) };
     const types = new Map([[journal.name, journal]]);
     return {
       name: OBJECTS_APP,
@@ -266,7 +266,7 @@ export class LoadRun extends SystemRun {
     if (key.startsWith("object")) return await this.#journal(key, limit).content(tag);
     const { timeoutMs, caller } = limit;
     const shardId = this.#kvShardOf(key);
-    const query = Buffer.concat([encodeKvQuery({ op: "get", key: kvBytes(key) }), kvBytes(tag)]);
+    const query = Buffer.concat([encodeKvQuery({ op: "get", key: encodeKvText(key) }), encodeKvText(tag)]);
     const answer = await (caller === "embedded"
       ? this.#onLeader(shardId, (host) => host.syncRead(shardId, query, { timeoutMs }))
       : this.#clientOf(limit).shards.read(shardId, query, { timeoutMs }));
@@ -279,7 +279,7 @@ export class LoadRun extends SystemRun {
     // Each padding differs from the last one, so that all of it is written.
     if (kind === "command") return await this.#journal(key, spec).append(value, "".padEnd(bytes, value));
     const shardId = this.#kvShardOf(key);
-    const unpadded = encodeKvCommand({ op: "append", key: kvBytes(key), value: kvBytes(value) });
+    const unpadded = encodeKvCommand({ op: "append", key: encodeKvText(key), value: encodeKvText(value) });
     const command = Buffer.concat([unpadded], unpadded.length + bytes);
     if (caller === "embedded") {
       const propose = (host: NodeHost) => host.syncPropose(noOpSession(shardId), command, { timeoutMs });
@@ -304,7 +304,7 @@ export class LoadRun extends SystemRun {
   }
 
   #kvShardOf(key: string): ShardId {
-    const sum = kvBytes(key).reduce((total, byte) => total + byte, 0);
+    const sum = encodeKvText(key).reduce((total, byte) => total + byte, 0);
     return defined(this.#kvShards[sum % this.#kvShards.length], "a shard of kv");
   }
 

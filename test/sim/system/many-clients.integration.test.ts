@@ -1,11 +1,11 @@
 /** Worker pools and overload, with the calls spread over clients that cannot see each other's progress. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeKvQuery, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvQuery, encodeKvText } from "../../../nodehost/apps/index.js";
 import { Calls } from "../../../nodehost/objects/calls/calls.js";
 import { defined } from "../../../shared/assert.js";
 import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
-import { connectWith } from "../../../shared/client/objects/connect.js";
+import { connectWithAccess } from "../../../shared/client/objects/connect.js";
 import { OpError } from "../../../shared/errors.js";
 import type { CallBatch } from "../../../shared/objects/port.js";
 import { type defineJournal, tagOf } from "./load-apps.js";
@@ -19,12 +19,12 @@ async function openCaller(run: LoadRun, kind: Kind): Promise<Caller> {
   const access = run.system.clientAccess();
   if (kind === "read") {
     const shards = new ShardClient(await ShardRegistry.open(apiAddresses, access));
-    const get = encodeKvQuery({ op: "get", key: kvBytes("key") });
+    const get = encodeKvQuery({ op: "get", key: encodeKvText("key") });
     const shardId = run.shardOf(kind);
     return (number, costMs, timeoutMs) =>
-      shards.read(shardId, Buffer.concat([get, kvBytes(tagOf(number, costMs))]), { timeoutMs, from: "leader" });
+      shards.read(shardId, Buffer.concat([get, encodeKvText(tagOf(number, costMs))]), { timeoutMs, from: "leader" });
   }
-  const client = await connectWith(access, apiAddresses, {});
+  const client = await connectWithAccess(access, apiAddresses, {});
   return (number, costMs, timeoutMs) => {
     const journal = client.object<ReturnType<typeof defineJournal>>("journal", `key${number}`, { timeoutMs });
     return journal[kind === "query" ? "content" : "append"](tagOf(number, costMs));

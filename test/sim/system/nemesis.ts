@@ -3,7 +3,7 @@
  * fail, links and the broker fail, disks are lost, old requests arrive again, and the leading master dies at a chosen
  * step of its loop. A disk is lost only if every shard can spare it and the previously lost one has been replaced.
  */
-import { LOOP_STEPS, type LoopStep } from "../../../master/loop/index.js";
+import { LEADER_LOOP_STEPS, type LeaderLoopStep } from "../../../master/loop/index.js";
 import type { SimMachine } from "../hosts/sim-cluster.js";
 import { AdminRequests } from "./admin-requests.js";
 import type { SimKeyspace } from "./keyspace.js";
@@ -37,7 +37,7 @@ export class Nemesis {
   readonly unhealthyHosts = new Set<number>();
   #running = true;
   #generation = 0;
-  #killAt: LoopStep | undefined;
+  #killAt: LeaderLoopStep | undefined;
   /** The host that lost its disk, until no shard has a member whose data was on it. */
   #wiped: number | undefined;
 
@@ -103,7 +103,7 @@ export class Nemesis {
   }
 
   /** Called by the loop of a master after each step; may kill the master there. */
-  masterStep(number: number, step: LoopStep): void {
+  masterStep(number: number, step: LeaderLoopStep): void {
     if (this.#killAt !== step) return;
     this.#killAt = undefined;
     this.#note(`master ${number} dies after ${step}`);
@@ -175,7 +175,7 @@ export class Nemesis {
       case "lateRequest":
         return this.#lateRequest();
       case "killLeaderAtStep":
-        this.#killAt = LOOP_STEPS[world.random.int(LOOP_STEPS.length)];
+        this.#killAt = LEADER_LOOP_STEPS[world.random.int(LEADER_LOOP_STEPS.length)];
         return true;
       case "crashMaster":
         return this.#crash(master, forMs);

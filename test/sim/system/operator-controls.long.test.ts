@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { planRestore, waitsText } from "../../../master/plan/index.js";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { describeWaitReasons, planRestore } from "../../../master/plan/index.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { noOpSession } from "../../../nodehost/index.js";
 import { changeShards, membersToWire } from "../../../shared/client/masters/index.js";
-import { readWhole } from "../../../shared/files/port.js";
+import { readWholeFile } from "../../../shared/files/port.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { adminOf } from "./admin.js";
 import { whyNotWhole } from "./calm.js";
@@ -77,12 +77,12 @@ class Scenario extends SystemRun {
   }
 
   put(shardId: number, key: string, bytes: number) {
-    const command = encodeKvCommand({ op: "put", key: kvBytes(key), value: new Uint8Array(bytes) });
+    const command = encodeKvCommand({ op: "put", key: encodeKvText(key), value: new Uint8Array(bytes) });
     return this.system.host(this.leaderOf(shardId))?.propose(noOpSession(shardId), command).completed;
   }
 
   planSays(text: RegExp): boolean {
-    return this.master.loop.lastPlan?.notDone.some((reason) => text.test(waitsText(reason.waits))) === true;
+    return this.master.loop.lastPlan?.notDone.some((reason) => text.test(describeWaitReasons(reason.waits))) === true;
   }
 
   plannerEvents(): string[] {
@@ -226,7 +226,7 @@ test("a shard whose disks are all lost is restored with every write of its backu
   await world.until(host?.syncRequestSnapshot(1, { exportPath: from }) ?? assert.fail());
   const files = new Map<string, Uint8Array>();
   for (const name of await world.until(source.list(from))) {
-    files.set(`${from}/${name}`, await world.until(readWhole(source, `${from}/${name}`)));
+    files.set(`${from}/${name}`, await world.until(readWholeFile(source, `${from}/${name}`)));
   }
   for (const number of run.voters().map((hostId) => system.numberOf(hostId))) {
     run.kill(number);

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type MasterView, openSplits } from "../../../master/db/index.js";
+import { listOpenSplits, type MasterView } from "../../../master/db/index.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import { volume } from "../../kit/volume.js";
 import { adminOf } from "./admin.js";
@@ -26,7 +26,7 @@ function dbOf({ system }: SystemRun): MasterView | undefined {
 /** The stage of the open split, and the step of its operation while it is prepared. */
 function stepOf(run: SystemRun): string {
   const db = dbOf(run);
-  const [split] = db === undefined ? [] : openSplits(db);
+  const [split] = db === undefined ? [] : listOpenSplits(db);
   const operation = db?.operations.get(split?.splitId ?? 0);
   return split?.stage === "preparing" ? (operation?.steps[operation.step]?.kind ?? "") : (split?.stage ?? "");
 }
@@ -45,7 +45,7 @@ async function splitUntil(run: SystemRun, step: string): Promise<number> {
     keyspace.cancelSplit();
   }
   await world.when(`the split is at ${step}`, () => stepOf(run) === step);
-  return openSplits(dbOf(run) ?? assert.fail())[0]?.shardId ?? 0;
+  return listOpenSplits(dbOf(run) ?? assert.fail())[0]?.shardId ?? 0;
 }
 
 async function untilEnded(run: SystemRun): Promise<void> {

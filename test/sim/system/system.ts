@@ -5,10 +5,10 @@
  */
 
 import { PlannerModulePoller, type PlannerRunner } from "../../../master/api/index.js";
-import { type DetectTiming, deriveTiming } from "../../../master/detect/index.js";
+import { type DetectorTiming, deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master, type MasterOptions } from "../../../master/loop/index.js";
 import { grpcScrubHostCalls } from "../../../master/loop/scrub.js";
-import type { KnownMasters } from "../../../master/members/index.js";
+import type { ReportedMasterMembership } from "../../../master/members/index.js";
 import { kvApp } from "../../../nodehost/apps/index.js";
 import type { App, HostListeners, NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
 import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
@@ -50,7 +50,7 @@ export interface SimProcessName {
 
 export class SimSystem {
   readonly options: SystemOptions;
-  readonly timing: DetectTiming;
+  readonly timing: DetectorTiming;
   readonly cluster: SimCluster;
   readonly broker: SimBroker;
   /** The connections of clients to hosts, and of hosts that call each other's API. */
@@ -91,7 +91,7 @@ export class SimSystem {
 
   constructor(options: SystemOptions, listeners: SystemListeners) {
     this.options = options;
-    this.timing = deriveTiming(options.downAfterMs);
+    this.timing = deriveDetectorTiming(options.downAfterMs);
     this.#listeners = listeners;
     this.heapLimits = new Map(options.heapBytes?.entries());
     const slowest = options.rttMs / 4;
@@ -322,7 +322,7 @@ export class SimSystem {
     return this.#knownMasters()?.members.some((m) => m.raftAddress === raftAddress && m.role === "nonVoting") === true;
   }
 
-  #knownMasters(): KnownMasters | undefined {
+  #knownMasters(): ReportedMasterMembership | undefined {
     const master = this.leader()?.master;
     return master && { ...master.store.info(), led: true, members: master.members() };
   }

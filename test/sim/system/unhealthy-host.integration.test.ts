@@ -1,7 +1,7 @@
 /** What masters do about state machines that hang or are slow, in the whole system on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { shardDetails, stallLines } from "../../../master/views/shard-views.js";
+import { describeTroubledReplicas, shardDetails } from "../../../master/views/shard-views.js";
 import { noOpSession } from "../../../nodehost/index.js";
 import { longTest } from "../../kit/volume.js";
 import { kvPut } from "../hosts/sim-cluster.js";
@@ -46,9 +46,12 @@ for (const [kind, updateMs] of [
     });
     const writer = system.cluster.env.timers.every(350, () => write("1"));
     appFaults(led).updateMs = updateMs;
-    await world.when("the masters name it", () => stallLines(plan()).length > 0, 8_000);
+    await world.when("the masters name it", () => describeTroubledReplicas(plan()).length > 0, 8_000);
     const namedMs = world.nowMs;
-    assert.match(stallLines(plan()).join(), new RegExp(`^shard 1: replica \\d+ on ${system.hostIdOf(led)} is ${kind}`));
+    assert.match(
+      describeTroubledReplicas(plan()).join(),
+      new RegExp(`^shard 1: replica \\d+ on ${system.hostIdOf(led)} is ${kind}`),
+    );
     await world.run(1_500);
     assert.notEqual(leader(), led);
     assert.equal(shown().state, "degraded");
@@ -75,7 +78,7 @@ test("a stalled replica that resumes before downAfter is not replaced", async ()
   const before = textOf(membership());
   appFaults(first).updateMs = HANGS;
   write("1");
-  await world.when("the masters name it", () => stallLines(plan()).length > 0, 8_000);
+  await world.when("the masters name it", () => describeTroubledReplicas(plan()).length > 0, 8_000);
   await world.run(3_000);
   await run.calm();
   assert.equal(textOf(membership()), before);
@@ -88,7 +91,7 @@ test("a command that hangs on all replicas is reported, and nothing is moved, re
   for (const number of voters()) appFaults(number).hangsOn = (cmd) => Buffer.from(cmd).includes("poison");
   write("poison");
   await world.run(60_000);
-  assert.equal(stallLines(plan()).filter((line) => /is stuck at entr/.test(line)).length, 3);
+  assert.equal(describeTroubledReplicas(plan()).filter((line) => /is stuck at entr/.test(line)).length, 3);
   assert.match(shown().reason, /: unavailable,/);
   assert.equal(shown().state, "unavailable");
   assert.deepEqual([textOf(membership()), leader(), run.result().requests], [before, led, requests]);
@@ -112,7 +115,7 @@ test("without a spare host, stalled replicas are restarted, one at a time", asyn
   const before = textOf(membership());
   for (const number of [first, second]) appFaults(number).updateMs = HANGS;
   write("1");
-  await world.when("the masters name both", () => stallLines(plan()).length === 2, 8_000);
+  await world.when("the masters name both", () => describeTroubledReplicas(plan()).length === 2, 8_000);
   for (const number of [first, second]) appFaults(number).updateMs = 0;
   await world.when("the shard is healthy", () => shown().state === "healthy", 20_000);
   assert.deepEqual([appFaults(first).created, appFaults(second).created, textOf(membership())], [2, 2, before]);

@@ -5,37 +5,37 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createShards } from "../../../master/api/create-shards.js";
-import type { Command } from "../../../master/db/index.js";
-import { deriveTiming } from "../../../master/detect/index.js";
+import type { MasterCommand } from "../../../master/db/index.js";
+import { deriveDetectorTiming } from "../../../master/detect/index.js";
 import { Master } from "../../../master/loop/index.js";
 import { featureLevelNoteLines, type PlanView } from "../../../master/plan/index.js";
 import { hostList } from "../../../master/views/views.js";
 import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
 import type { MasterClientFactory } from "../../../nodehost/api/imaster-client.js";
-import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
+import { encodeKvCommand, encodeKvText } from "../../../nodehost/apps/index.js";
 import { type NodeHostOptions, noOpSession, readIdentity } from "../../../nodehost/index.js";
 import { SimBroker } from "../../../nodehost/testkit/bus/sim-bus.js";
 import type { TransportFactory } from "../../../nodehost/transport/tcp-transport.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import { silentLogger } from "../../../shared/env/env.js";
-import { FEATURE_LEVEL, PEER_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX, PEER_LEVEL_MIN, versionOfLevel } from "../../../shared/types/features.js";
 import { seedsOf } from "../../kit/volume.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
 
 const DEPLOYMENT = 7;
-const TIMING = deriveTiming(5_000);
+const TIMING = deriveDetectorTiming(5_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 0, compactionOverhead: 5 };
 const HOSTS = [0, 1, 2];
 const SPARE = 3;
 const MASTER = 4;
 /** Longer than a master's warm-up, and than the time after which a host is down. */
 const QUIET_MS = 2 * TIMING.downMs;
-const PUT = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("b") });
+const PUT = encodeKvCommand({ op: "put", key: encodeKvText("a"), value: encodeKvText("b") });
 
 type Version = keyof typeof OLDER | "today";
 
 const OLDER = { "0.3": { version: "0.3.0", featureLevel: 3 }, "0.4": { version: "0.4.0", featureLevel: 4 } } as const;
-const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL)} or later`;
+const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL_MAX)} or later`;
 
 function withBuildOf(version: keyof typeof OLDER, make: TransportFactory | undefined): TransportFactory {
   return (setup) => {
@@ -91,7 +91,7 @@ class Deployment {
     return this.cluster.world.run(forMs);
   }
 
-  commit(command: Command): Promise<number> {
+  commit(command: MasterCommand): Promise<number> {
     return this.cluster.world.until(this.master.store.commit(command));
   }
 
@@ -172,7 +172,7 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.equal(deployment.level, 4);
   assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [4, 4]);
   assert.equal(await deployment.storedLevel(0), 4, "0.4 can still open the directory");
-  const note = `holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`;
+  const note = `holds back feature level ${FEATURE_LEVEL_MAX}: ${INSTALL}`;
   assert.deepEqual(featureLevelNoteLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
     hostList(deployment.view).hosts.map(({ reason }) => reason),
@@ -186,13 +186,13 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.equal(deployment.level, 4, "a silent host with members may return as it was");
   await deployment.start(2, "today");
   await deployment.run(3 * TIMING.reportIntervalMs);
-  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL_MAX));
   assert.deepEqual(featureLevelNoteLines(deployment.view), []);
-  assert.equal(await deployment.storedLevel(0), FEATURE_LEVEL);
+  assert.equal(await deployment.storedLevel(0), FEATURE_LEVEL_MAX);
 
   deployment.stop(MASTER);
   await deployment.start(0, "today");
-  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL_MAX);
 });
 
 test("a host outside the upgrade window gets no replicas, lets no level rise, and is reported with instructions for upgrading", async () => {
@@ -209,7 +209,7 @@ test("a host outside the upgrade window gets no replicas, lets no level rise, an
   assert.equal(deployment.level, PEER_LEVEL_MIN);
   await deployment.start(SPARE, "today");
   await deployment.run();
-  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL_MAX));
 });
 
 test("a paused scheduler keeps the level; a removed host, or a dead one without members, does not", async () => {
@@ -226,13 +226,13 @@ test("a paused scheduler keeps the level; a removed host, or a dead one without 
   assert.equal(deployment.level, 4);
   await deployment.commit({ ...scheduler, paused: false });
   await deployment.run(TIMING.reportIntervalMs);
-  assert.equal(deployment.level, FEATURE_LEVEL);
+  assert.equal(deployment.level, FEATURE_LEVEL_MAX);
 
   const other = await Deployment.begin(["0.4", "today", "today"]);
   other.stop(0);
   await other.commit({ kind: "removeHost", hostId: other.hostId(0), reason: "", atMs: 0 });
   await other.run();
-  assert.equal(other.level, FEATURE_LEVEL, "although nothing can replace its member");
+  assert.equal(other.level, FEATURE_LEVEL_MAX, "although nothing can replace its member");
 });
 
 test("new masters wait for a host before they raise the level, so old hosts can follow", async () => {
@@ -242,12 +242,12 @@ test("new masters wait for a host before they raise the level, so old hosts can 
   assert.equal(deployment.level, 2);
   await deployment.start(0, "today");
   await deployment.cluster.world.when("it is registered", () => deployment.view.db.hosts.size === 1);
-  assert.equal(deployment.level, FEATURE_LEVEL);
+  assert.equal(deployment.level, FEATURE_LEVEL_MAX);
   await deployment.run(TIMING.reportIntervalMs / 2);
   await deployment.cluster.world.when("the masters plan", () => deployment.view.detector.mayPlan);
   await deployment.createShard(1);
   await deployment.cluster.world.when("the replica runs", () => deployment.cluster.host(0).engineStats().replicas > 0);
-  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL_MAX);
 });
 
 test("after the level has risen, an old host gets no replicas", async () => {
@@ -259,7 +259,7 @@ test("after the level has risen, an old host gets no replicas", async () => {
   await deployment.run();
   assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
   assert.deepEqual(featureLevelNoteLines(deployment.view), [
-    `host-3.sim:7500: refused by other hosts: it runs version 0.4.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
+    `host-3.sim:7500: refused by other hosts: it runs version 0.4.0, feature level ${FEATURE_LEVEL_MAX} is in force; ${INSTALL}`,
   ]);
   await deployment.start(SPARE, "today");
   await deployment.run();
@@ -268,7 +268,7 @@ test("after the level has risen, an old host gets no replicas", async () => {
 
 test("an old host that is connected when the level rises gets no further entry, until it is upgraded", async () => {
   const deployment = await Deployment.begin(["today", "today", "0.4"]);
-  await deployment.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL });
+  await deployment.commit({ kind: "setFeatureLevel", level: FEATURE_LEVEL_MAX });
   await deployment.run();
   const [first = 0, second, old = 0] = await deployment.write();
   assert.ok(first === second && old < first, `applied ${first}, ${second} and ${old}`);
@@ -287,7 +287,7 @@ test("whatever the order of upgrades, returns and crashes: no host is at the new
     const { world } = deployment.cluster;
     /** The version that is installed on each machine, also while its host is down. */
     const installed: Version[] = ["0.4", "0.4", "0.4"];
-    while (deployment.level < FEATURE_LEVEL) {
+    while (deployment.level < FEATURE_LEVEL_MAX) {
       const number = world.random.int(HOSTS.length);
       const dice = world.random.int(10);
       if (dice === 0) await deployment.startMaster();
@@ -300,7 +300,10 @@ test("whatever the order of upgrades, returns and crashes: no host is at the new
       }
       await deployment.run(world.random.int(2 * TIMING.downMs));
       const highest = Math.max(deployment.level, ...deployment.levelsOfHosts().map((level) => level ?? 0));
-      assert.ok(highest < FEATURE_LEVEL || !installed.includes("0.4"), `seed ${seed}: the new level with ${installed}`);
+      assert.ok(
+        highest < FEATURE_LEVEL_MAX || !installed.includes("0.4"),
+        `seed ${seed}: the new level with ${installed}`,
+      );
     }
   }
 });
@@ -318,8 +321,8 @@ test("without masters a shard has the lowest level of its members' hosts, and th
   await world.run(2_000);
   assert.deepEqual(levels().slice(0, 2), [4, 4]);
 
-  await world.until(cluster.host(0).level.keep(FEATURE_LEVEL));
-  assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, FEATURE_LEVEL);
+  await world.until(cluster.host(0).level.keep(FEATURE_LEVEL_MAX));
+  assert.equal((await world.until(readIdentity(cluster.machine(0).disk, "/data")))?.featureLevel, FEATURE_LEVEL_MAX);
   await world.until(cluster.host(0).syncPropose(noOpSession(SHARD), PUT));
   await world.run(1_000);
   assert.equal(cluster.host(2).appliedIndex(SHARD), cluster.host(0).appliedIndex(SHARD));
@@ -328,9 +331,9 @@ test("without masters a shard has the lowest level of its members' hosts, and th
   await world.until(cluster.openHost(2, { apps: [KV] }));
   await world.run(2_000);
   const leaderId = cluster.host(0).getLeaderId(SHARD)?.leaderId ?? 0;
-  assert.equal(levels()[leaderId - 1], FEATURE_LEVEL);
+  assert.equal(levels()[leaderId - 1], FEATURE_LEVEL_MAX);
 
   const alone = await SimCluster.open({ hosts: 1 }, 1);
   await alone.world.run(1_000);
-  assert.equal(alone.host(0).featureLevelOf(SHARD), FEATURE_LEVEL);
+  assert.equal(alone.host(0).featureLevelOf(SHARD), FEATURE_LEVEL_MAX);
 });

@@ -2,8 +2,8 @@
 
 import { basename, dirname } from "node:path";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
-import { invalid } from "../../../../shared/input/arguments.js";
-import { spanText } from "../../../../shared/text/duration.js";
+import { invalidArgument } from "../../../../shared/input/arguments.js";
+import { roundedDurationText } from "../../../../shared/text/duration.js";
 import { ArchiveExportBuilder } from "./fold.js";
 import { BASE_NAME, type Mark, timeOfBase } from "./format.js";
 import { findLastMark, findMark, STALE_MS } from "./mark-search.js";
@@ -46,7 +46,9 @@ export function prepareArchiveExport(
     note(`only objects that changed between the marks at ${since.mark.to} and ${ends.at(-1)?.mark.to} are exported`);
     const ageMs = Date.now() - Date.parse((ends.at(-1) ?? since).mark.from);
     if (ageMs > STALE_MS) {
-      note(`warning: the changes of the last ${spanText(ageMs)} are missing: check that object changes is running`);
+      note(
+        `warning: the changes of the last ${roundedDurationText(ageMs)} are missing: check that object changes is running`,
+      );
     }
     for (const until of ends) {
       const laterFrom = until.header.base === since.header.base ? since.bytes : 0;
@@ -56,7 +58,7 @@ export function prepareArchiveExport(
   }
   replay(end, (change) => fold.addChange(change));
   if (type !== undefined && !types.has(type)) {
-    throw invalid(`--type is "${type}", but the mark has ${[...types].sort().join(" and ") || "no objects"}`);
+    throw invalidArgument(`--type is "${type}", but the mark has ${[...types].sort().join(" and ") || "no objects"}`);
   }
   const { gap, previous } = end.header;
   if (gap !== undefined && previous !== undefined) {
@@ -70,25 +72,32 @@ function chooseMark(archive: ArchiveReader, flag: string, word: string, note: No
   const [oldest] = archive.bases;
   if (oldest === undefined) {
     if (BASE_NAME.test(basename(archive.directory))) {
-      throw invalid(`--from is one base of an archive, expected the directory above it: ${dirname(archive.directory)}`);
+      throw invalidArgument(
+        `--from is one base of an archive, expected the directory above it: ${dirname(archive.directory)}`,
+      );
     }
-    throw invalid(`--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`);
+    throw invalidArgument(
+      `--from is "${archive.directory}", but ${flag} needs an archive, as object changes --to writes it`,
+    );
   }
   if (word !== "now") note(`${flag} is read as ${timeText(timeMs)}`);
   // For "now", take the last mark whatever its time, because the archiver's clock may be ahead of this machine's.
   const found = word === "now" ? findLastMark(archive) : findMark(archive, timeMs);
   if (found === undefined) {
     for (const { mark } of archive.checkpoints(oldest)) {
-      if (mark) throw invalid(`${flag} is too early: the archive's first mark is at ${timeText(Date.parse(mark.to))}`);
+      if (mark)
+        throw invalidArgument(`${flag} is too early: the archive's first mark is at ${timeText(Date.parse(mark.to))}`);
     }
-    throw invalid(`the archive has no mark yet: its first listing began at ${timeText(timeOfBase(oldest))}`);
+    throw invalidArgument(`the archive has no mark yet: its first listing began at ${timeText(timeOfBase(oldest))}`);
   }
   const { from, to } = found.position.mark;
   note(`its mark has all that was acknowledged before ${from}, and nothing from after ${to}`);
   const ageMs = timeMs - Date.parse(from);
   if (timeMs - Date.now() > STALE_MS) note(`warning: ${flag} is in the future: check its date and its time zone`);
   else if (ageMs > STALE_MS) {
-    note(`warning: the archive has no mark in the ${spanText(ageMs)} before ${word === "now" ? word : flag}`);
+    note(
+      `warning: the archive has no mark in the ${roundedDurationText(ageMs)} before ${word === "now" ? word : flag}`,
+    );
   }
   for (const { mark } of found.alternatives) {
     note(`warning: the archiver's clock was set back, so this time may also mean the mark ${flag} ${mark.to}`);

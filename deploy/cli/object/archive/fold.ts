@@ -9,9 +9,9 @@
  */
 import { crc32 } from "node:zlib";
 import type { RecordChange } from "../../../../shared/client/objects/feed.js";
-import { escapeJson } from "../../../../shared/codec/json-text.js";
+import { escapeJsonForDisplay } from "../../../../shared/codec/json-text.js";
 import { EXPORT_PAGE_LIMITS } from "../../../../shared/objects/operations.js";
-import { encodeNumber, type RowKey } from "../../../../shared/objects/order.js";
+import { encodeSortableNumber, type RowKey } from "../../../../shared/objects/order.js";
 import type { LineSorter } from "./sorter.js";
 
 /** The kinds of entries. Their values sort in the order in which `FoldedObject` must receive them. */
@@ -248,7 +248,7 @@ class FoldedObject {
   }
 
   #line(fields: string): string {
-    return escapeJson(`${JSON.stringify(this.#objectName()).slice(0, -1)},${fields}}\n`);
+    return escapeJsonForDisplay(`${JSON.stringify(this.#objectName()).slice(0, -1)},${fields}}\n`);
   }
 }
 
@@ -262,7 +262,7 @@ function ownFields({ version, state, wakeAt, wakeVersion, wakeSeed, expireAt }: 
  * collection.
  */
 function sortable(key: RowKey): string {
-  if (typeof key === "number") return `n${Buffer.from(encodeNumber(key), "latin1").toString("hex")}`;
+  if (typeof key === "number") return `n${Buffer.from(encodeSortableNumber(key), "latin1").toString("hex")}`;
   return `s${key.replace(/[^!-\uffff]/g, (low) => ` ${low.charCodeAt(0).toString(36)}`)}`;
 }
 

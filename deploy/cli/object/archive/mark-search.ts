@@ -4,7 +4,7 @@
  * several sequences of increasing times. Each sequence has one candidate: its last mark that is not after the wanted
  * time.
  */
-import { copyError, detailOf, type OpError } from "../../../../shared/errors.js";
+import { copyError, errorDetailOf, type OpError } from "../../../../shared/errors.js";
 import { sampleTimes } from "./base-times.js";
 import { type ArchiveReader, isArchiveDamage, isMarked, type MarkedPosition } from "./reader.js";
 
@@ -102,7 +102,7 @@ function searchBase(archive: ArchiveReader, base: string, timeMs: number): BaseS
   } catch (error) {
     if (!isArchiveDamage(error)) throw error;
     if (previous === undefined) return { candidates, damage: error };
-    const detail = `${detailOf(error)}; the last intact mark before that is --at ${previous.position.mark.to}`;
+    const detail = `${errorDetailOf(error)}; the last intact mark before that is --at ${previous.position.mark.to}`;
     if (previous.toMs < timeMs) return { candidates, damage: copyError(error, { detail }) };
   }
   return { candidates };

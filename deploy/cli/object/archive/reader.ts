@@ -6,8 +6,8 @@
 import { closeSync, existsSync, openSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { isOpError, OpError, systemCode } from "../../../../shared/errors.js";
-import { invalid } from "../../../../shared/input/arguments.js";
+import { isOpError, OpError, systemErrorCode } from "../../../../shared/errors.js";
+import { invalidArgument } from "../../../../shared/input/arguments.js";
 import { bytesText } from "../../../../shared/text/size-text.js";
 import type { ProgressPrinter } from "../../common/progress.js";
 import { fileLines } from "./file-lines.js";
@@ -58,7 +58,7 @@ export function undefinedIfMissing<T>(read: () => T): T | undefined {
   try {
     return read();
   } catch (error) {
-    if (systemCode(error) === "ENOENT" || systemCode(error) === "ENOTDIR") return undefined;
+    if (systemErrorCode(error) === "ENOENT" || systemErrorCode(error) === "ENOTDIR") return undefined;
     throw error;
   }
 }
@@ -187,7 +187,9 @@ export class ArchiveReader {
       throw new OpError("DL_ERR_VERSION", `${path} has format ${header.archive}, expected ${FORMAT}`);
     }
     if (header.keyspace !== this.#keyspace) {
-      throw invalid(`${this.directory} is the archive of keyspace ${header.keyspace}, not of ${this.#keyspace}`);
+      throw invalidArgument(
+        `${this.directory} is the archive of keyspace ${header.keyspace}, not of ${this.#keyspace}`,
+      );
     }
     if (header.base === base && header.file === number) return header;
     throw damaged(`${path} was written as ${join(header.base, fileName(header.file))}`);

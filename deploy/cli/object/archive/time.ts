@@ -1,5 +1,5 @@
 /** Parses the times and durations that users give to the archive commands, and formats times for output. */
-import { invalid, mismatch } from "../../../../shared/input/arguments.js";
+import { describeMismatch, invalidArgument } from "../../../../shared/input/arguments.js";
 import { parseDuration } from "../../../../shared/text/duration.js";
 
 const TIME =
@@ -35,7 +35,7 @@ export function timeText(timeMs: number): string {
 export function parseTime(flag: string, word: string, nowMs: number): number {
   if (word === "now") return nowMs;
   const [, day, time, seconds = "00", fraction = "", utc, signedHours, minutes = "00"] = TIME.exec(word.trim()) ?? [];
-  if (time === undefined) throw invalid(mismatch(flag, word, FORMS));
+  if (time === undefined) throw invalidArgument(describeMismatch(flag, word, FORMS));
   const hours = utc === undefined ? signedHours : "+00";
   const offset = hours === undefined ? undefined : Number(hours) * 60 + Number(hours[0] + minutes);
   const date = day ?? clockAt(nowMs, offset).slice(0, 10);
@@ -44,14 +44,14 @@ export function parseTime(flag: string, word: string, nowMs: number): number {
   // Check by formatting the time again: `Date` silently replaces a nonexistent time with another one. Examples are
   // February 30 and an hour that daylight saving skips.
   if (!Number.isNaN(timeMs) && clockAt(timeMs, offset) === clock) return timeMs;
-  throw invalid(mismatch(flag, word, "a day and a time that exist"));
+  throw invalidArgument(describeMismatch(flag, word, "a day and a time that exist"));
 }
 
 /** Returns `--keep` in milliseconds, or infinity to delete nothing. Throws DL_ERR_INVALID_ARGUMENT. */
 export function parseKeep(word: string | undefined, note: (text: string) => void): number {
   if (word === undefined) return Number.POSITIVE_INFINITY;
   const keepMs = parseDuration(word) ?? 0;
-  if (keepMs <= 0) throw invalid(mismatch("--keep", word, "a duration such as 12h, 30d or 4w"));
+  if (keepMs <= 0) throw invalidArgument(describeMismatch("--keep", word, "a duration such as 12h, 30d or 4w"));
   if (MONTHS_OR_MINUTES.test(word)) {
     note(`warning: --keep ${word} could mean months or minutes, so nothing is deleted: write it like 30d, 4w or 30min`);
     return Number.POSITIVE_INFINITY;

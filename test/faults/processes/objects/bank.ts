@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
 import type { ObjectClient } from "../../../../nodehost/objects.js";
-import { firstSlotOf, slotOf } from "../../../../shared/codec/slots.js";
+import { firstSlotOfRange, hashKeyToSlot } from "../../../../shared/codec/slots.js";
 import { isOpError } from "../../../../shared/errors.js";
 import { generator } from "../../../kit/linearizability/generate.js";
 import type { Account, Books, Order } from "./accounts.js";
@@ -19,8 +19,8 @@ const LARGE = { parts: 8, paddingBytes: 60_000 };
 /** A key with this beginning in the shard that has this position before the first split. */
 export function keyIn(shard: number, prefix: string): string {
   for (let i = 0; ; i++) {
-    const slot = slotOf(`${prefix}-${i}`);
-    if (slot >= firstSlotOf(shard, SHARDS) && slot < firstSlotOf(shard + 1, SHARDS)) return `${prefix}-${i}`;
+    const slot = hashKeyToSlot(`${prefix}-${i}`);
+    if (slot >= firstSlotOfRange(shard, SHARDS) && slot < firstSlotOfRange(shard + 1, SHARDS)) return `${prefix}-${i}`;
   }
 }
 

@@ -12,7 +12,7 @@ import { childEnvironment, DrumlineProcess } from "../../../../deploy/cli/local/
 import { freePortTriples } from "../../../../deploy/cli/local/ports.js";
 import { connect, type ObjectClient } from "../../../../nodehost/objects.js";
 import { MasterClient } from "../../../../shared/client/index.js";
-import { FEATURE_LEVEL } from "../../../../shared/types/features.js";
+import { FEATURE_LEVEL_MAX } from "../../../../shared/types/features.js";
 import { eventually, HANG_MS } from "../../../kit/wait.js";
 
 const beside = (file: string): string => fileURLToPath(new URL(file, import.meta.url));
@@ -106,7 +106,7 @@ export class ChaosDeployment {
     await admin.waitForKeyspace(KEYSPACE, { timeoutMs: MAX_WAIT_MS });
     await pollUntil(
       "the feature level of this version",
-      async () => (await admin.status()).featureLevel === FEATURE_LEVEL,
+      async () => (await admin.status()).featureLevel === FEATURE_LEVEL_MAX,
     );
   }
 

@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { ObjectClient } from "../../../../nodehost/objects.js";
-import { slotOf } from "../../../../shared/codec/slots.js";
+import { hashKeyToSlot } from "../../../../shared/codec/slots.js";
 import { errorText } from "../../../../shared/errors.js";
 import { generator } from "../../../kit/linearizability/generate.js";
 import type { Account, Bug } from "./accounts.js";
@@ -279,7 +279,8 @@ class Run {
     const keys = [...KEYS, ...this.#planted.values()];
     const key = keys[this.#int(keys.length)] ?? "";
     const { shards } = await admin.keyspace(KEYSPACE);
-    const { shardId } = shards.find(({ lastSlot }) => slotOf(key) <= lastSlot) ?? assert.fail(`${key} has no shard`);
+    const { shardId } =
+      shards.find(({ lastSlot }) => hashKeyToSlot(key) <= lastSlot) ?? assert.fail(`${key} has no shard`);
     this.#bank.rush = true;
     await admin.splitShard(shardId);
     this.#say(`split shard ${shardId}, which has ${key}`);

@@ -4,7 +4,7 @@
  * It accepts proposals again within one election timeout on its clock. Every transfer that began is reported once, with
  * the real leader.
  */
-import type { TransferResult } from "../../../../nodehost/raft/types.js";
+import type { LeaderTransferResult } from "../../../../nodehost/raft/types.js";
 import { MessageType, type TimeoutNowMessage } from "../../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term, TimeMs } from "../../../../shared/types/ids.js";
 import { unappliedChange } from "../changes.js";
@@ -106,7 +106,7 @@ function mayBeAsked(world: World, node: SimNode, message: TimeoutNowMessage): vo
   }
 }
 
-function mustBeTrue(world: World, node: SimNode, result: TransferResult): void {
+function mustBeTrue(world: World, node: SimNode, result: LeaderTransferResult): void {
   const { outcome, leaderId, term } = result;
   const leads = world.ledger.leaders.get(term);
   const own = leaderId === node.id;

@@ -2,7 +2,7 @@
  * Interface of an invariant of the whole system, with its hooks and what it can observe. There is one file for each,
  * named after its code, such as m01-keep-quorum.ts.
  */
-import type { LeaderState } from "../../../../master/views/leader-state.js";
+import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
 import type { HostRequest } from "../../../../shared/types/control.js";
 import type { Ledger, MembershipSeen } from "../ledger.js";
 import type { SimSystem } from "../system.js";
@@ -25,7 +25,7 @@ export interface Invariant {
   readonly onResult?: (seen: SeenResult) => void;
   readonly onMembership?: (seen: MembershipSeen) => void;
   /** Called when a leading master has made a plan, before it acts on it. */
-  readonly onPlan?: (planned: LeaderState) => void;
+  readonly onPlan?: (planned: LeadingMasterState) => void;
   readonly onCrash?: (number: number) => void;
   /** Called about once per report interval. */
   readonly sample?: () => void;

@@ -4,7 +4,7 @@
  * transfer by itself does not excuse the masters.
  */
 import { stepTargetOf } from "../../../../master/db/index.js";
-import { HEAP_SHARES } from "../../../../shared/types/heap.js";
+import { HEAP_USE_THRESHOLDS } from "../../../../shared/types/heap.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { textOfRequest } from "../tap.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -20,7 +20,7 @@ export function m14({ system, fail }: Sight): Invariant {
       const operations = [...(system.masters.get(master)?.store.view().operations.values() ?? [])];
       const copied = operations.filter((operation) => stepTargetOf(operation, "join")?.hostId === hostId);
       const bytes = copied.reduce((sum, { shardId }) => sum + sizeOf(shardId) - heap.bytesOf(shardId), heap.liveBytes);
-      if (bytes <= HEAP_SHARES.exhausted * heap.limitBytes()) return;
+      if (bytes <= HEAP_USE_THRESHOLDS.exhausted * heap.limitBytes()) return;
       fail(`M14: after ${textOfRequest(request)}, the host holds ${bytes} bytes in a heap of ${heap.limitBytes()}`);
     },
     sample: () => {

@@ -5,7 +5,7 @@
  * contains yet, and a replica that the host's last report shows as stopped, whose heap the masters do not count.
  */
 import { LIMITS } from "../../../../shared/limits.js";
-import { HEAP_SHARES } from "../../../../shared/types/heap.js";
+import { HEAP_USE_THRESHOLDS } from "../../../../shared/types/heap.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import type { Invariant, Sight } from "./invariant.js";
 import { openCopies, plannedCopies } from "./replica-additions.js";
@@ -25,8 +25,8 @@ export function m15({ system, fail }: Sight): Invariant {
     if (heap === undefined) return "";
     const stoppedBytes = stopped.reduce((all, id) => all + heap.bytesOf(id), 0);
     const liveBytes = heap.liveBytes - stoppedBytes + sum((id) => heapBytesOf(id) - heap.bytesOf(id));
-    const isMinor = liveBytes - heap.otherBytes < 1.1 * HEAP_SHARES.data * heap.limitBytes();
-    const limitBytes = (isMinor ? HEAP_SHARES.exhausted : HEAP_SHARES.full) * heap.limitBytes();
+    const isMinor = liveBytes - heap.otherBytes < 1.1 * HEAP_USE_THRESHOLDS.data * heap.limitBytes();
+    const limitBytes = (isMinor ? HEAP_USE_THRESHOLDS.exhausted : HEAP_USE_THRESHOLDS.full) * heap.limitBytes();
     return liveBytes > limitBytes ? `${Math.round(liveBytes)} bytes in a heap of ${heap.limitBytes()}` : "";
   };
 

@@ -6,7 +6,7 @@
 
 import { stepTargetOf } from "../../../../master/db/index.js";
 import { PlanContext } from "../../../../master/plan/context.js";
-import type { LeaderState } from "../../../../master/views/leader-state.js";
+import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
 import type { HostId } from "../../../../shared/types/ids.js";
 import { membersOf } from "../../../../shared/types/membership.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -22,7 +22,7 @@ export function m16({ system, fail }: Sight): Invariant {
   const copiesTo = new Map<HostId, { readonly ids: string; readonly sinceMs: number }>();
 
   /** True if nothing but its copies could keep the masters from choosing the host. */
-  const isWilling = ({ view }: LeaderState, hostId: HostId, { shardId }: PlannedCopy): boolean => {
+  const isWilling = ({ view }: LeadingMasterState, hostId: HostId, { shardId }: PlannedCopy): boolean => {
     const confirmed = view.db.shards.get(shardId)?.confirmed;
     // A member that has lost its data still takes the place on its host.
     if (confirmed === undefined || [...membersOf(confirmed)].some(([, at]) => at === hostId)) return false;
@@ -48,7 +48,7 @@ export function m16({ system, fail }: Sight): Invariant {
     );
   };
 
-  const check = (planned: LeaderState, copy: PlannedCopy): void => {
+  const check = (planned: LeadingMasterState, copy: PlannedCopy): void => {
     const { shardId, to, steps, reason } = copy;
     const { db } = planned.view;
     const old = steps.find(({ kind }) => kind === "remove")?.targets[0];

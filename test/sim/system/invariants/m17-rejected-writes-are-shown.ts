@@ -2,7 +2,7 @@
  * M17: `status` names a shard that has refused writes for several reports, if the leading master receives those
  * reports.
  */
-import { statusOf } from "../../../../master/views/views.js";
+import { buildMasterStatusReply } from "../../../../master/views/views.js";
 import type { ShardId } from "../../../../shared/types/ids.js";
 import { whyRefusesWrites } from "../calm.js";
 import type { Invariant, Sight } from "./invariant.js";
@@ -36,7 +36,9 @@ export function m17(sight: Sight): Invariant {
         if (refusing.get(shardId)?.what !== what) refusing.set(shardId, { what, sinceMs: nowMs });
         const forMs = nowMs - (refusing.get(shardId)?.sinceMs ?? nowMs);
         if (why === "" || forMs < blindMs + LATE_RTTS * system.options.rttMs) continue;
-        const status = JSON.stringify(statusOf(master, "", { leading: { view, plan }, counts: undefined, why: "" }));
+        const status = JSON.stringify(
+          buildMasterStatusReply(master, "", { leading: { view, plan }, counts: undefined, why: "" }),
+        );
         if (new RegExp(`shard ${shardId} refuses writes|more shards refuse writes`).test(status)) continue;
         unnamed.add(shardId);
         if (!wereUnnamed.has(shardId)) continue;

@@ -1,6 +1,6 @@
 /** The replica additions that masters plan, and those that are in flight. */
 import { type OperationStep, stepTargetOf } from "../../../../master/db/index.js";
-import type { LeaderState } from "../../../../master/views/leader-state.js";
+import type { LeadingMasterState } from "../../../../master/views/leader-state.js";
 import type { HostId, ShardId } from "../../../../shared/types/ids.js";
 
 export interface Copy {
@@ -15,7 +15,7 @@ export interface PlannedCopy extends Copy {
 }
 
 /** The operations that this plan opens for a new replica with data. Admin requests are not among them. */
-export function plannedCopies({ plan }: LeaderState): PlannedCopy[] {
+export function plannedCopies({ plan }: LeadingMasterState): PlannedCopy[] {
   return plan.actions.flatMap((action) => {
     if (action.kind !== "commit" || action.command.kind !== "openOperation") return [];
     const { shardId, operation: kind, reason, steps } = action.command;
@@ -25,7 +25,7 @@ export function plannedCopies({ plan }: LeaderState): PlannedCopy[] {
   });
 }
 
-export function openCopies({ view }: LeaderState): (Copy & { readonly operationId: number })[] {
+export function openCopies({ view }: LeadingMasterState): (Copy & { readonly operationId: number })[] {
   return [...view.db.operations.values()].flatMap((operation) => {
     const to = stepTargetOf(operation, "addNonVoting")?.hostId;
     return to === undefined ? [] : { shardId: operation.shardId, to, operationId: operation.operationId };
